@@ -26,7 +26,11 @@ const (
 type RangeMapRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// max_columns is at most 1,024. 0 means 256.
-	MaxColumns    uint32 `protobuf:"varint,1,opt,name=max_columns,json=maxColumns,proto3" json:"max_columns,omitempty"`
+	MaxColumns uint32 `protobuf:"varint,1,opt,name=max_columns,json=maxColumns,proto3" json:"max_columns,omitempty"`
+	// offset is how many ranges are left out, in key order, and limit how many follow. 0 means all. If there are too
+	// few, the offset is lowered.
+	Offset        uint32 `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"`
+	Limit         uint32 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -68,6 +72,20 @@ func (x *RangeMapRequest) GetMaxColumns() uint32 {
 	return 0
 }
 
+func (x *RangeMapRequest) GetOffset() uint32 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *RangeMapRequest) GetLimit() uint32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
 // RangeMapResponse is a matrix of nodes by groups of neighbouring ranges. Its size does not depend
 // on the number of ranges.
 type RangeMapResponse struct {
@@ -75,7 +93,11 @@ type RangeMapResponse struct {
 	// node_ids are the members, in the order of each column's lists.
 	NodeIds []uint64 `protobuf:"varint,1,rep,packed,name=node_ids,json=nodeIds,proto3" json:"node_ids,omitempty"`
 	// columns are in key order.
-	Columns       []*RangeMapColumn `protobuf:"bytes,2,rep,name=columns,proto3" json:"columns,omitempty"`
+	Columns []*RangeMapColumn `protobuf:"bytes,2,rep,name=columns,proto3" json:"columns,omitempty"`
+	// offset is how many ranges precede the first column.
+	Offset uint32 `protobuf:"varint,3,opt,name=offset,proto3" json:"offset,omitempty"`
+	// end is where the last column ends, cut like its start. It is empty for the end of the keyspace.
+	End           []byte `protobuf:"bytes,4,opt,name=end,proto3" json:"end,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -124,6 +146,20 @@ func (x *RangeMapResponse) GetColumns() []*RangeMapColumn {
 	return nil
 }
 
+func (x *RangeMapResponse) GetOffset() uint32 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *RangeMapResponse) GetEnd() []byte {
+	if x != nil {
+		return x.End
+	}
+	return nil
+}
+
 // RangeMapColumn is one range, or the sum of consecutive ones.
 type RangeMapColumn struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -138,9 +174,13 @@ type RangeMapColumn struct {
 	Unavailable     uint32 `protobuf:"varint,6,opt,name=unavailable,proto3" json:"unavailable,omitempty"`
 	UnderReplicated uint32 `protobuf:"varint,7,opt,name=under_replicated,json=underReplicated,proto3" json:"under_replicated,omitempty"`
 	// Each list has one count for each node. Voters include leaders. An idle range has no leader.
-	Voters        []uint32 `protobuf:"varint,8,rep,packed,name=voters,proto3" json:"voters,omitempty"`
-	Learners      []uint32 `protobuf:"varint,9,rep,packed,name=learners,proto3" json:"learners,omitempty"`
-	Leaders       []uint32 `protobuf:"varint,10,rep,packed,name=leaders,proto3" json:"leaders,omitempty"`
+	Voters   []uint32 `protobuf:"varint,8,rep,packed,name=voters,proto3" json:"voters,omitempty"`
+	Learners []uint32 `protobuf:"varint,9,rep,packed,name=learners,proto3" json:"learners,omitempty"`
+	Leaders  []uint32 `protobuf:"varint,10,rep,packed,name=leaders,proto3" json:"leaders,omitempty"`
+	// reads_per_second is absent whenever writes_per_second is.
+	ReadsPerSecond *float32 `protobuf:"fixed32,11,opt,name=reads_per_second,json=readsPerSecond,proto3,oneof" json:"reads_per_second,omitempty"`
+	// rules are the names of the ranges' placement rules, in key order and without repetitions.
+	Rules         []string `protobuf:"bytes,12,rep,name=rules,proto3" json:"rules,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -241,6 +281,20 @@ func (x *RangeMapColumn) GetLearners() []uint32 {
 func (x *RangeMapColumn) GetLeaders() []uint32 {
 	if x != nil {
 		return x.Leaders
+	}
+	return nil
+}
+
+func (x *RangeMapColumn) GetReadsPerSecond() float32 {
+	if x != nil && x.ReadsPerSecond != nil {
+		return *x.ReadsPerSecond
+	}
+	return 0
+}
+
+func (x *RangeMapColumn) GetRules() []string {
+	if x != nil {
+		return x.Rules
 	}
 	return nil
 }
@@ -460,13 +514,17 @@ var File_proto_adminpb_diagnostics_proto protoreflect.FileDescriptor
 
 const file_proto_adminpb_diagnostics_proto_rawDesc = "" +
 	"\n" +
-	"\x1fproto/adminpb/diagnostics.proto\x12\x0ehawser.adminpb\"2\n" +
+	"\x1fproto/adminpb/diagnostics.proto\x12\x0ehawser.adminpb\"`\n" +
 	"\x0fRangeMapRequest\x12\x1f\n" +
 	"\vmax_columns\x18\x01 \x01(\rR\n" +
-	"maxColumns\"g\n" +
+	"maxColumns\x12\x16\n" +
+	"\x06offset\x18\x02 \x01(\rR\x06offset\x12\x14\n" +
+	"\x05limit\x18\x03 \x01(\rR\x05limit\"\x91\x01\n" +
 	"\x10RangeMapResponse\x12\x19\n" +
 	"\bnode_ids\x18\x01 \x03(\x04R\anodeIds\x128\n" +
-	"\acolumns\x18\x02 \x03(\v2\x1e.hawser.adminpb.RangeMapColumnR\acolumns\"\xeb\x02\n" +
+	"\acolumns\x18\x02 \x03(\v2\x1e.hawser.adminpb.RangeMapColumnR\acolumns\x12\x16\n" +
+	"\x06offset\x18\x03 \x01(\rR\x06offset\x12\x10\n" +
+	"\x03end\x18\x04 \x01(\fR\x03end\"\xc5\x03\n" +
 	"\x0eRangeMapColumn\x12\x14\n" +
 	"\x05start\x18\x01 \x01(\fR\x05start\x12$\n" +
 	"\x0efirst_range_id\x18\x02 \x01(\x04R\ffirstRangeId\x12\x16\n" +
@@ -478,9 +536,12 @@ const file_proto_adminpb_diagnostics_proto_rawDesc = "" +
 	"\x06voters\x18\b \x03(\rR\x06voters\x12\x1a\n" +
 	"\blearners\x18\t \x03(\rR\blearners\x12\x18\n" +
 	"\aleaders\x18\n" +
-	" \x03(\rR\aleadersB\b\n" +
+	" \x03(\rR\aleaders\x12-\n" +
+	"\x10reads_per_second\x18\v \x01(\x02H\x02R\x0ereadsPerSecond\x88\x01\x01\x12\x14\n" +
+	"\x05rules\x18\f \x03(\tR\x05rulesB\b\n" +
 	"\x06_bytesB\x14\n" +
-	"\x12_writes_per_second\"K\n" +
+	"\x12_writes_per_secondB\x13\n" +
+	"\x11_reads_per_second\"K\n" +
 	"\x0fDiagnoseRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x1f\n" +
 	"\vcpu_seconds\x18\x02 \x01(\rR\n" +

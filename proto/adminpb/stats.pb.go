@@ -172,13 +172,14 @@ func (x *ServerAnswer) GetRelease() string {
 	return ""
 }
 
-// Calls are the gets, puts, deletes and transactions that have ended, whatever their keys. They are
-// counted, not sampled. Releases up to 0.7.0 send none.
+// Calls are those that have ended, whatever their keys. They are counted, not sampled. Releases up to 0.7.0 send none.
 type Calls struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Each is absent if there were no such calls. A transaction that can change nothing is a read.
-	Reads         *CallStats `protobuf:"bytes,1,opt,name=reads,proto3" json:"reads,omitempty"`
-	Writes        *CallStats `protobuf:"bytes,2,opt,name=writes,proto3" json:"writes,omitempty"`
+	Reads  *CallStats `protobuf:"bytes,1,opt,name=reads,proto3" json:"reads,omitempty"`
+	Writes *CallStats `protobuf:"bytes,2,opt,name=writes,proto3" json:"writes,omitempty"`
+	// others has only errors: those of all other calls, such as revokes, logins and watches. Releases up to 0.9.0 omit it.
+	Others        *CallStats `protobuf:"bytes,3,opt,name=others,proto3" json:"others,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -223,6 +224,13 @@ func (x *Calls) GetReads() *CallStats {
 func (x *Calls) GetWrites() *CallStats {
 	if x != nil {
 		return x.Writes
+	}
+	return nil
+}
+
+func (x *Calls) GetOthers() *CallStats {
+	if x != nil {
+		return x.Others
 	}
 	return nil
 }
@@ -399,7 +407,9 @@ type UsageEntry struct {
 	OmittedBytes int64 `protobuf:"varint,7,opt,name=omitted_bytes,json=omittedBytes,proto3" json:"omitted_bytes,omitempty"`
 	// next is where the list in key order ends, if it is cut off. With this prefix, and next as from,
 	// a request returns the next page.
-	Next          []byte `protobuf:"bytes,8,opt,name=next,proto3" json:"next,omitempty"`
+	Next []byte `protobuf:"bytes,8,opt,name=next,proto3" json:"next,omitempty"`
+	// truncated is set if prefix is the first 1,025 bytes of longer names. The entry is the sum of them all, and has no children.
+	Truncated     bool `protobuf:"varint,9,opt,name=truncated,proto3" json:"truncated,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -488,6 +498,13 @@ func (x *UsageEntry) GetNext() []byte {
 		return x.Next
 	}
 	return nil
+}
+
+func (x *UsageEntry) GetTruncated() bool {
+	if x != nil {
+		return x.Truncated
+	}
+	return false
 }
 
 type UsageResponse struct {
@@ -1315,10 +1332,11 @@ const file_proto_adminpb_stats_proto_rawDesc = "" +
 	"\x05proxy\x18\x03 \x01(\bR\x05proxy\x12\x14\n" +
 	"\x05error\x18\x04 \x01(\tR\x05error\x12+\n" +
 	"\x05calls\x18\x05 \x01(\v2\x15.hawser.adminpb.CallsR\x05calls\x12\x18\n" +
-	"\arelease\x18\x06 \x01(\tR\arelease\"k\n" +
+	"\arelease\x18\x06 \x01(\tR\arelease\"\x9e\x01\n" +
 	"\x05Calls\x12/\n" +
 	"\x05reads\x18\x01 \x01(\v2\x19.hawser.adminpb.CallStatsR\x05reads\x121\n" +
-	"\x06writes\x18\x02 \x01(\v2\x19.hawser.adminpb.CallStatsR\x06writes\"\xf0\x01\n" +
+	"\x06writes\x18\x02 \x01(\v2\x19.hawser.adminpb.CallStatsR\x06writes\x121\n" +
+	"\x06others\x18\x03 \x01(\v2\x19.hawser.adminpb.CallStatsR\x06others\"\xf0\x01\n" +
 	"\tCallStats\x12\x1d\n" +
 	"\n" +
 	"per_second\x18\x01 \x01(\x02R\tperSecond\x12=\n" +
@@ -1333,7 +1351,7 @@ const file_proto_adminpb_stats_proto_rawDesc = "" +
 	"\x06prefix\x18\x01 \x01(\fR\x06prefix\x12\x14\n" +
 	"\x05depth\x18\x02 \x01(\rR\x05depth\x12\x14\n" +
 	"\x05limit\x18\x03 \x01(\rR\x05limit\x12\x12\n" +
-	"\x04from\x18\x04 \x01(\fR\x04from\"\xf9\x01\n" +
+	"\x04from\x18\x04 \x01(\fR\x04from\"\x97\x02\n" +
 	"\n" +
 	"UsageEntry\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\fR\x06prefix\x12\x15\n" +
@@ -1343,7 +1361,8 @@ const file_proto_adminpb_stats_proto_rawDesc = "" +
 	"\bchildren\x18\x05 \x03(\v2\x1a.hawser.adminpb.UsageEntryR\bchildren\x12!\n" +
 	"\fomitted_keys\x18\x06 \x01(\x03R\vomittedKeys\x12#\n" +
 	"\romitted_bytes\x18\a \x01(\x03R\fomittedBytes\x12\x12\n" +
-	"\x04next\x18\b \x01(\fR\x04next\"\xaf\x02\n" +
+	"\x04next\x18\b \x01(\fR\x04next\x12\x1c\n" +
+	"\ttruncated\x18\t \x01(\bR\ttruncated\"\xaf\x02\n" +
 	"\rUsageResponse\x12.\n" +
 	"\x04root\x18\x01 \x01(\v2\x1a.hawser.adminpb.UsageEntryR\x04root\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x03R\brevision\x12%\n" +
@@ -1463,29 +1482,30 @@ var file_proto_adminpb_stats_proto_depIdxs = []int32{
 	2,  // 0: hawser.adminpb.ServerAnswer.calls:type_name -> hawser.adminpb.Calls
 	3,  // 1: hawser.adminpb.Calls.reads:type_name -> hawser.adminpb.CallStats
 	3,  // 2: hawser.adminpb.Calls.writes:type_name -> hawser.adminpb.CallStats
-	15, // 3: hawser.adminpb.CallStats.errors:type_name -> hawser.adminpb.CallStats.ErrorsEntry
-	5,  // 4: hawser.adminpb.UsageEntry.children:type_name -> hawser.adminpb.UsageEntry
-	5,  // 5: hawser.adminpb.UsageResponse.root:type_name -> hawser.adminpb.UsageEntry
-	1,  // 6: hawser.adminpb.UsageResponse.servers:type_name -> hawser.adminpb.ServerAnswer
-	16, // 7: hawser.adminpb.UsageResponse.quotas:type_name -> hawser.adminpb.Quota
-	17, // 8: hawser.adminpb.UsageResponse.tenants:type_name -> hawser.adminpb.Tenant
-	0,  // 9: hawser.adminpb.TopRequest.order:type_name -> hawser.adminpb.TopRequest.Order
-	7,  // 10: hawser.adminpb.TopEntry.traffic:type_name -> hawser.adminpb.Traffic
-	7,  // 11: hawser.adminpb.TopResponse.total:type_name -> hawser.adminpb.Traffic
-	9,  // 12: hawser.adminpb.TopResponse.prefixes:type_name -> hawser.adminpb.TopEntry
-	9,  // 13: hawser.adminpb.TopResponse.keys:type_name -> hawser.adminpb.TopEntry
-	9,  // 14: hawser.adminpb.TopResponse.clients:type_name -> hawser.adminpb.TopEntry
-	1,  // 15: hawser.adminpb.TopResponse.servers:type_name -> hawser.adminpb.ServerAnswer
-	2,  // 16: hawser.adminpb.TopResponse.calls:type_name -> hawser.adminpb.Calls
-	11, // 17: hawser.adminpb.TopResponse.failures:type_name -> hawser.adminpb.Failure
-	14, // 18: hawser.adminpb.HeatMapResponse.columns:type_name -> hawser.adminpb.HeatMapColumn
-	1,  // 19: hawser.adminpb.HeatMapResponse.servers:type_name -> hawser.adminpb.ServerAnswer
-	2,  // 20: hawser.adminpb.HeatMapColumn.calls:type_name -> hawser.adminpb.Calls
-	21, // [21:21] is the sub-list for method output_type
-	21, // [21:21] is the sub-list for method input_type
-	21, // [21:21] is the sub-list for extension type_name
-	21, // [21:21] is the sub-list for extension extendee
-	0,  // [0:21] is the sub-list for field type_name
+	3,  // 3: hawser.adminpb.Calls.others:type_name -> hawser.adminpb.CallStats
+	15, // 4: hawser.adminpb.CallStats.errors:type_name -> hawser.adminpb.CallStats.ErrorsEntry
+	5,  // 5: hawser.adminpb.UsageEntry.children:type_name -> hawser.adminpb.UsageEntry
+	5,  // 6: hawser.adminpb.UsageResponse.root:type_name -> hawser.adminpb.UsageEntry
+	1,  // 7: hawser.adminpb.UsageResponse.servers:type_name -> hawser.adminpb.ServerAnswer
+	16, // 8: hawser.adminpb.UsageResponse.quotas:type_name -> hawser.adminpb.Quota
+	17, // 9: hawser.adminpb.UsageResponse.tenants:type_name -> hawser.adminpb.Tenant
+	0,  // 10: hawser.adminpb.TopRequest.order:type_name -> hawser.adminpb.TopRequest.Order
+	7,  // 11: hawser.adminpb.TopEntry.traffic:type_name -> hawser.adminpb.Traffic
+	7,  // 12: hawser.adminpb.TopResponse.total:type_name -> hawser.adminpb.Traffic
+	9,  // 13: hawser.adminpb.TopResponse.prefixes:type_name -> hawser.adminpb.TopEntry
+	9,  // 14: hawser.adminpb.TopResponse.keys:type_name -> hawser.adminpb.TopEntry
+	9,  // 15: hawser.adminpb.TopResponse.clients:type_name -> hawser.adminpb.TopEntry
+	1,  // 16: hawser.adminpb.TopResponse.servers:type_name -> hawser.adminpb.ServerAnswer
+	2,  // 17: hawser.adminpb.TopResponse.calls:type_name -> hawser.adminpb.Calls
+	11, // 18: hawser.adminpb.TopResponse.failures:type_name -> hawser.adminpb.Failure
+	14, // 19: hawser.adminpb.HeatMapResponse.columns:type_name -> hawser.adminpb.HeatMapColumn
+	1,  // 20: hawser.adminpb.HeatMapResponse.servers:type_name -> hawser.adminpb.ServerAnswer
+	2,  // 21: hawser.adminpb.HeatMapColumn.calls:type_name -> hawser.adminpb.Calls
+	22, // [22:22] is the sub-list for method output_type
+	22, // [22:22] is the sub-list for method input_type
+	22, // [22:22] is the sub-list for extension type_name
+	22, // [22:22] is the sub-list for extension extendee
+	0,  // [0:22] is the sub-list for field type_name
 }
 
 func init() { file_proto_adminpb_stats_proto_init() }

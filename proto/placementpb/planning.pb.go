@@ -1583,7 +1583,9 @@ type PlacementStatus struct {
 	// bottleneck is absent while no member is saturated.
 	Bottleneck *Bottleneck `protobuf:"bytes,7,opt,name=bottleneck,proto3" json:"bottleneck,omitempty"`
 	// rules ascend by prefix, and begin with the default rule.
-	Rules         []*RuleStatus `protobuf:"bytes,8,rep,name=rules,proto3" json:"rules,omitempty"`
+	Rules []*RuleStatus `protobuf:"bytes,8,rep,name=rules,proto3" json:"rules,omitempty"`
+	// unsized_ranges have not been reported to this sequencer yet. They are missing from ranges, and from all sums of bytes.
+	UnsizedRanges uint64 `protobuf:"varint,9,opt,name=unsized_ranges,json=unsizedRanges,proto3" json:"unsized_ranges,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1672,6 +1674,13 @@ func (x *PlacementStatus) GetRules() []*RuleStatus {
 		return x.Rules
 	}
 	return nil
+}
+
+func (x *PlacementStatus) GetUnsizedRanges() uint64 {
+	if x != nil {
+		return x.UnsizedRanges
+	}
+	return 0
 }
 
 var File_proto_placementpb_planning_proto protoreflect.FileDescriptor
@@ -1866,7 +1875,7 @@ const file_proto_placementpb_planning_proto_rawDesc = "" +
 	" \x03(\v2\x1e.hawser.placementpb.ReplicaRefR\acorrupt\x12\x14\n" +
 	"\x05unfit\x18\v \x01(\tR\x05unfit\x12!\n" +
 	"\funfit_reason\x18\f \x01(\tR\vunfitReason\x12%\n" +
-	"\x0eincoming_bytes\x18\r \x01(\x04R\rincomingBytes\"\x9a\x03\n" +
+	"\x0eincoming_bytes\x18\r \x01(\x04R\rincomingBytes\"\xc1\x03\n" +
 	"\x0fPlacementStatus\x12\x1a\n" +
 	"\breplicas\x18\x01 \x01(\rR\breplicas\x128\n" +
 	"\bsettings\x18\x02 \x01(\v2\x1c.hawser.placementpb.SettingsR\bsettings\x127\n" +
@@ -1877,7 +1886,8 @@ const file_proto_placementpb_planning_proto_rawDesc = "" +
 	"\n" +
 	"bottleneck\x18\a \x01(\v2\x1e.hawser.placementpb.BottleneckR\n" +
 	"bottleneck\x124\n" +
-	"\x05rules\x18\b \x03(\v2\x1e.hawser.placementpb.RuleStatusR\x05rules*\x8c\x02\n" +
+	"\x05rules\x18\b \x03(\v2\x1e.hawser.placementpb.RuleStatusR\x05rules\x12%\n" +
+	"\x0eunsized_ranges\x18\t \x01(\x04R\runsizedRanges*\x8c\x02\n" +
 	"\x10PlacementOutcome\x12\x1a\n" +
 	"\x16PLACEMENT_OUTCOME_DONE\x10\x00\x12\x1d\n" +
 	"\x19PLACEMENT_OUTCOME_PENDING\x10\x01\x12\x1f\n" +
