@@ -12,8 +12,8 @@ import (
 // ratioQuarters, the row's compression ratio times four. Rows of earlier releases have 0.
 var ratioQuarters = [...]int{4, 6, 8, 10, 13, 17, 23, 4 * maxCompressionRatio}
 
-// rawRowLen is the length that a version row would have without compression.
-func rawRowLen(row []byte) int {
+// RawRowLen is the length that a version row would have without compression.
+func RawRowLen(row []byte) int {
 	if len(row) == 0 || row[0]>>4 != compressedFormat {
 		return len(row)
 	}
@@ -30,7 +30,7 @@ func ratioAttribute(key []byte, prefixLen int, row []byte) (pebble.ShortAttribut
 	if _, _, _, isVersion := splitVersionKey(key); !isVersion || IsHeadKey(key) {
 		return 0, nil
 	}
-	raw := rawRowLen(row)
+	raw := RawRowLen(row)
 	if raw == len(row) {
 		return 0, nil
 	}
@@ -44,11 +44,11 @@ func ratioAttribute(key []byte, prefixLen int, row []byte) (pebble.ShortAttribut
 	return pebble.ShortAttribute(len(ratioQuarters) - 1), nil
 }
 
-// estimateRawRowLen is rawRowLen without fetching the row. For one that is stored out of line, it
+// estimateRawRowLen is RawRowLen without fetching the row. For one that is stored out of line, it
 // can be a third off.
 func estimateRawRowLen(row pebble.LazyValue) int {
 	if class, outOfLine := row.TryGetShortAttribute(); outOfLine {
 		return row.Len() * ratioQuarters[class] / 4
 	}
-	return rawRowLen(row.ValueOrHandle)
+	return RawRowLen(row.ValueOrHandle)
 }
