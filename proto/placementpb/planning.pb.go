@@ -1110,8 +1110,10 @@ type PlacementRequest struct {
 	Start []byte `protobuf:"bytes,17,opt,name=start,proto3" json:"start,omitempty"`
 	End   []byte `protobuf:"bytes,18,opt,name=end,proto3" json:"end,omitempty"`
 	// epoch is that of the range when ACTION_SPLIT_BY_LOAD was first asked.
-	Epoch  uint64        `protobuf:"varint,19,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	Policy *PolicyChange `protobuf:"bytes,30,opt,name=policy,proto3" json:"policy,omitempty"`
+	Epoch uint64 `protobuf:"varint,19,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	// prefix_bytes is the size of the keys under the prefix of rule, for the preview. The sequencer knows only those of ranges.
+	PrefixBytes uint64        `protobuf:"varint,20,opt,name=prefix_bytes,json=prefixBytes,proto3" json:"prefix_bytes,omitempty"`
+	Policy      *PolicyChange `protobuf:"bytes,30,opt,name=policy,proto3" json:"policy,omitempty"`
 	// permit under which the request was checked (R9).
 	Permit        uint64 `protobuf:"varint,15,opt,name=permit,proto3" json:"permit,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1270,6 +1272,13 @@ func (x *PlacementRequest) GetEnd() []byte {
 func (x *PlacementRequest) GetEpoch() uint64 {
 	if x != nil {
 		return x.Epoch
+	}
+	return 0
+}
+
+func (x *PlacementRequest) GetPrefixBytes() uint64 {
+	if x != nil {
+		return x.PrefixBytes
 	}
 	return 0
 }
@@ -1792,7 +1801,7 @@ const file_proto_placementpb_planning_proto_rawDesc = "" +
 	"left_share\x18\x05 \x01(\x02R\tleftShare\x12+\n" +
 	"\x11keep_transactions\x18\x06 \x01(\bR\x10keepTransactions\x12\x12\n" +
 	"\x04trim\x18\a \x01(\bR\x04trim\x12\x10\n" +
-	"\x03key\x18\b \x01(\fR\x03keyJ\x04\b\x04\x10\x05\"\xf8\a\n" +
+	"\x03key\x18\b \x01(\fR\x03keyJ\x04\b\x04\x10\x05\"\x9b\b\n" +
 	"\x10PlacementRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12C\n" +
 	"\x06action\x18\x02 \x01(\x0e2+.hawser.placementpb.PlacementRequest.ActionR\x06action\x12\x19\n" +
@@ -1813,7 +1822,8 @@ const file_proto_placementpb_planning_proto_rawDesc = "" +
 	"\baccepted\x18\x10 \x03(\tR\baccepted\x12\x14\n" +
 	"\x05start\x18\x11 \x01(\fR\x05start\x12\x10\n" +
 	"\x03end\x18\x12 \x01(\fR\x03end\x12\x14\n" +
-	"\x05epoch\x18\x13 \x01(\x04R\x05epoch\x128\n" +
+	"\x05epoch\x18\x13 \x01(\x04R\x05epoch\x12!\n" +
+	"\fprefix_bytes\x18\x14 \x01(\x04R\vprefixBytes\x128\n" +
 	"\x06policy\x18\x1e \x01(\v2 .hawser.placementpb.PolicyChangeR\x06policy\x12\x16\n" +
 	"\x06permit\x18\x0f \x01(\x04R\x06permit\"\xc6\x02\n" +
 	"\x06Action\x12\x11\n" +
