@@ -214,9 +214,11 @@ type PlacementPreview struct {
 	// copied_bytes is the size of all replicas that would be created.
 	CopiedBytes uint64 `protobuf:"varint,1,opt,name=copied_bytes,json=copiedBytes,proto3" json:"copied_bytes,omitempty"`
 	// before and after are the least of the ranges that the request concerns.
-	Before        *FailuresSurvived `protobuf:"bytes,2,opt,name=before,proto3" json:"before,omitempty"`
-	After         *FailuresSurvived `protobuf:"bytes,3,opt,name=after,proto3" json:"after,omitempty"`
-	Nodes         []*NodeData       `protobuf:"bytes,4,rep,name=nodes,proto3" json:"nodes,omitempty"`
+	Before *FailuresSurvived `protobuf:"bytes,2,opt,name=before,proto3" json:"before,omitempty"`
+	After  *FailuresSurvived `protobuf:"bytes,3,opt,name=after,proto3" json:"after,omitempty"`
+	Nodes  []*NodeData       `protobuf:"bytes,4,rep,name=nodes,proto3" json:"nodes,omitempty"`
+	// risks come with a dry run. The same request would be refused for them without dry_run.
+	Risks         []*PlacementRisk `protobuf:"bytes,5,rep,name=risks,proto3" json:"risks,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -279,6 +281,66 @@ func (x *PlacementPreview) GetNodes() []*NodeData {
 	return nil
 }
 
+func (x *PlacementPreview) GetRisks() []*PlacementRisk {
+	if x != nil {
+		return x.Risks
+	}
+	return nil
+}
+
+// PlacementRisk is a risk that a request has not accepted. flag is the name of the flag that does.
+type PlacementRisk struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Flag          string                 `protobuf:"bytes,1,opt,name=flag,proto3" json:"flag,omitempty"`
+	Message       string                 `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PlacementRisk) Reset() {
+	*x = PlacementRisk{}
+	mi := &file_proto_adminpb_rules_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PlacementRisk) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PlacementRisk) ProtoMessage() {}
+
+func (x *PlacementRisk) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_adminpb_rules_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PlacementRisk.ProtoReflect.Descriptor instead.
+func (*PlacementRisk) Descriptor() ([]byte, []int) {
+	return file_proto_adminpb_rules_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *PlacementRisk) GetFlag() string {
+	if x != nil {
+		return x.Flag
+	}
+	return ""
+}
+
+func (x *PlacementRisk) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
 // FailuresSurvived is how many nodes, or else zones, can fail without making anything unavailable.
 type FailuresSurvived struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -290,7 +352,7 @@ type FailuresSurvived struct {
 
 func (x *FailuresSurvived) Reset() {
 	*x = FailuresSurvived{}
-	mi := &file_proto_adminpb_rules_proto_msgTypes[3]
+	mi := &file_proto_adminpb_rules_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -302,7 +364,7 @@ func (x *FailuresSurvived) String() string {
 func (*FailuresSurvived) ProtoMessage() {}
 
 func (x *FailuresSurvived) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_rules_proto_msgTypes[3]
+	mi := &file_proto_adminpb_rules_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -315,7 +377,7 @@ func (x *FailuresSurvived) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailuresSurvived.ProtoReflect.Descriptor instead.
 func (*FailuresSurvived) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_rules_proto_rawDescGZIP(), []int{3}
+	return file_proto_adminpb_rules_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *FailuresSurvived) GetNodes() uint32 {
@@ -345,7 +407,7 @@ type NodeData struct {
 
 func (x *NodeData) Reset() {
 	*x = NodeData{}
-	mi := &file_proto_adminpb_rules_proto_msgTypes[4]
+	mi := &file_proto_adminpb_rules_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -357,7 +419,7 @@ func (x *NodeData) String() string {
 func (*NodeData) ProtoMessage() {}
 
 func (x *NodeData) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_rules_proto_msgTypes[4]
+	mi := &file_proto_adminpb_rules_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -370,7 +432,7 @@ func (x *NodeData) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeData.ProtoReflect.Descriptor instead.
 func (*NodeData) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_rules_proto_rawDescGZIP(), []int{4}
+	return file_proto_adminpb_rules_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *NodeData) GetNodeId() uint64 {
@@ -415,7 +477,7 @@ type SetRuleRequest struct {
 
 func (x *SetRuleRequest) Reset() {
 	*x = SetRuleRequest{}
-	mi := &file_proto_adminpb_rules_proto_msgTypes[5]
+	mi := &file_proto_adminpb_rules_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -427,7 +489,7 @@ func (x *SetRuleRequest) String() string {
 func (*SetRuleRequest) ProtoMessage() {}
 
 func (x *SetRuleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_rules_proto_msgTypes[5]
+	mi := &file_proto_adminpb_rules_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -440,7 +502,7 @@ func (x *SetRuleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRuleRequest.ProtoReflect.Descriptor instead.
 func (*SetRuleRequest) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_rules_proto_rawDescGZIP(), []int{5}
+	return file_proto_adminpb_rules_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *SetRuleRequest) GetRule() *PlacementRule {
@@ -484,7 +546,7 @@ type RemoveRuleRequest struct {
 
 func (x *RemoveRuleRequest) Reset() {
 	*x = RemoveRuleRequest{}
-	mi := &file_proto_adminpb_rules_proto_msgTypes[6]
+	mi := &file_proto_adminpb_rules_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -496,7 +558,7 @@ func (x *RemoveRuleRequest) String() string {
 func (*RemoveRuleRequest) ProtoMessage() {}
 
 func (x *RemoveRuleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_rules_proto_msgTypes[6]
+	mi := &file_proto_adminpb_rules_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -509,7 +571,7 @@ func (x *RemoveRuleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveRuleRequest.ProtoReflect.Descriptor instead.
 func (*RemoveRuleRequest) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_rules_proto_rawDescGZIP(), []int{6}
+	return file_proto_adminpb_rules_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *RemoveRuleRequest) GetName() string {
@@ -555,7 +617,7 @@ type LabelNodeRequest struct {
 
 func (x *LabelNodeRequest) Reset() {
 	*x = LabelNodeRequest{}
-	mi := &file_proto_adminpb_rules_proto_msgTypes[7]
+	mi := &file_proto_adminpb_rules_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -567,7 +629,7 @@ func (x *LabelNodeRequest) String() string {
 func (*LabelNodeRequest) ProtoMessage() {}
 
 func (x *LabelNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_rules_proto_msgTypes[7]
+	mi := &file_proto_adminpb_rules_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -580,7 +642,7 @@ func (x *LabelNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LabelNodeRequest.ProtoReflect.Descriptor instead.
 func (*LabelNodeRequest) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_rules_proto_rawDescGZIP(), []int{7}
+	return file_proto_adminpb_rules_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *LabelNodeRequest) GetNodeId() uint64 {
@@ -628,7 +690,7 @@ type PlacementChange struct {
 
 func (x *PlacementChange) Reset() {
 	*x = PlacementChange{}
-	mi := &file_proto_adminpb_rules_proto_msgTypes[8]
+	mi := &file_proto_adminpb_rules_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -640,7 +702,7 @@ func (x *PlacementChange) String() string {
 func (*PlacementChange) ProtoMessage() {}
 
 func (x *PlacementChange) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_rules_proto_msgTypes[8]
+	mi := &file_proto_adminpb_rules_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -653,7 +715,7 @@ func (x *PlacementChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementChange.ProtoReflect.Descriptor instead.
 func (*PlacementChange) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_rules_proto_rawDescGZIP(), []int{8}
+	return file_proto_adminpb_rules_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *PlacementChange) GetPreview() *PlacementPreview {
@@ -671,7 +733,7 @@ type ListRulesRequest struct {
 
 func (x *ListRulesRequest) Reset() {
 	*x = ListRulesRequest{}
-	mi := &file_proto_adminpb_rules_proto_msgTypes[9]
+	mi := &file_proto_adminpb_rules_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -683,7 +745,7 @@ func (x *ListRulesRequest) String() string {
 func (*ListRulesRequest) ProtoMessage() {}
 
 func (x *ListRulesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_rules_proto_msgTypes[9]
+	mi := &file_proto_adminpb_rules_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -696,7 +758,7 @@ func (x *ListRulesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRulesRequest.ProtoReflect.Descriptor instead.
 func (*ListRulesRequest) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_rules_proto_rawDescGZIP(), []int{9}
+	return file_proto_adminpb_rules_proto_rawDescGZIP(), []int{10}
 }
 
 type ListRulesResponse struct {
@@ -711,7 +773,7 @@ type ListRulesResponse struct {
 
 func (x *ListRulesResponse) Reset() {
 	*x = ListRulesResponse{}
-	mi := &file_proto_adminpb_rules_proto_msgTypes[10]
+	mi := &file_proto_adminpb_rules_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -723,7 +785,7 @@ func (x *ListRulesResponse) String() string {
 func (*ListRulesResponse) ProtoMessage() {}
 
 func (x *ListRulesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_rules_proto_msgTypes[10]
+	mi := &file_proto_adminpb_rules_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -736,7 +798,7 @@ func (x *ListRulesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRulesResponse.ProtoReflect.Descriptor instead.
 func (*ListRulesResponse) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_rules_proto_rawDescGZIP(), []int{10}
+	return file_proto_adminpb_rules_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ListRulesResponse) GetRules() []*RuleStatus {
@@ -773,12 +835,16 @@ const file_proto_adminpb_rules_proto_rawDesc = "" +
 	"\x05nodes\x18\x04 \x01(\rR\x05nodes\x12%\n" +
 	"\x0epending_ranges\x18\x05 \x01(\x04R\rpendingRanges\x12#\n" +
 	"\rpending_bytes\x18\x06 \x01(\x04R\fpendingBytes\x12\x16\n" +
-	"\x06broken\x18\a \x01(\tR\x06broken\"\xd7\x01\n" +
+	"\x06broken\x18\a \x01(\tR\x06broken\"\x8c\x02\n" +
 	"\x10PlacementPreview\x12!\n" +
 	"\fcopied_bytes\x18\x01 \x01(\x04R\vcopiedBytes\x128\n" +
 	"\x06before\x18\x02 \x01(\v2 .hawser.adminpb.FailuresSurvivedR\x06before\x126\n" +
 	"\x05after\x18\x03 \x01(\v2 .hawser.adminpb.FailuresSurvivedR\x05after\x12.\n" +
-	"\x05nodes\x18\x04 \x03(\v2\x18.hawser.adminpb.NodeDataR\x05nodes\">\n" +
+	"\x05nodes\x18\x04 \x03(\v2\x18.hawser.adminpb.NodeDataR\x05nodes\x123\n" +
+	"\x05risks\x18\x05 \x03(\v2\x1d.hawser.adminpb.PlacementRiskR\x05risks\"=\n" +
+	"\rPlacementRisk\x12\x12\n" +
+	"\x04flag\x18\x01 \x01(\tR\x04flag\x12\x18\n" +
+	"\amessage\x18\x02 \x01(\tR\amessage\">\n" +
 	"\x10FailuresSurvived\x12\x14\n" +
 	"\x05nodes\x18\x01 \x01(\rR\x05nodes\x12\x14\n" +
 	"\x05zones\x18\x02 \x01(\rR\x05zones\"{\n" +
@@ -823,33 +889,35 @@ func file_proto_adminpb_rules_proto_rawDescGZIP() []byte {
 	return file_proto_adminpb_rules_proto_rawDescData
 }
 
-var file_proto_adminpb_rules_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_proto_adminpb_rules_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_proto_adminpb_rules_proto_goTypes = []any{
 	(*PlacementRule)(nil),     // 0: hawser.adminpb.PlacementRule
 	(*RuleStatus)(nil),        // 1: hawser.adminpb.RuleStatus
 	(*PlacementPreview)(nil),  // 2: hawser.adminpb.PlacementPreview
-	(*FailuresSurvived)(nil),  // 3: hawser.adminpb.FailuresSurvived
-	(*NodeData)(nil),          // 4: hawser.adminpb.NodeData
-	(*SetRuleRequest)(nil),    // 5: hawser.adminpb.SetRuleRequest
-	(*RemoveRuleRequest)(nil), // 6: hawser.adminpb.RemoveRuleRequest
-	(*LabelNodeRequest)(nil),  // 7: hawser.adminpb.LabelNodeRequest
-	(*PlacementChange)(nil),   // 8: hawser.adminpb.PlacementChange
-	(*ListRulesRequest)(nil),  // 9: hawser.adminpb.ListRulesRequest
-	(*ListRulesResponse)(nil), // 10: hawser.adminpb.ListRulesResponse
+	(*PlacementRisk)(nil),     // 3: hawser.adminpb.PlacementRisk
+	(*FailuresSurvived)(nil),  // 4: hawser.adminpb.FailuresSurvived
+	(*NodeData)(nil),          // 5: hawser.adminpb.NodeData
+	(*SetRuleRequest)(nil),    // 6: hawser.adminpb.SetRuleRequest
+	(*RemoveRuleRequest)(nil), // 7: hawser.adminpb.RemoveRuleRequest
+	(*LabelNodeRequest)(nil),  // 8: hawser.adminpb.LabelNodeRequest
+	(*PlacementChange)(nil),   // 9: hawser.adminpb.PlacementChange
+	(*ListRulesRequest)(nil),  // 10: hawser.adminpb.ListRulesRequest
+	(*ListRulesResponse)(nil), // 11: hawser.adminpb.ListRulesResponse
 }
 var file_proto_adminpb_rules_proto_depIdxs = []int32{
 	0, // 0: hawser.adminpb.RuleStatus.rule:type_name -> hawser.adminpb.PlacementRule
-	3, // 1: hawser.adminpb.PlacementPreview.before:type_name -> hawser.adminpb.FailuresSurvived
-	3, // 2: hawser.adminpb.PlacementPreview.after:type_name -> hawser.adminpb.FailuresSurvived
-	4, // 3: hawser.adminpb.PlacementPreview.nodes:type_name -> hawser.adminpb.NodeData
-	0, // 4: hawser.adminpb.SetRuleRequest.rule:type_name -> hawser.adminpb.PlacementRule
-	2, // 5: hawser.adminpb.PlacementChange.preview:type_name -> hawser.adminpb.PlacementPreview
-	1, // 6: hawser.adminpb.ListRulesResponse.rules:type_name -> hawser.adminpb.RuleStatus
-	7, // [7:7] is the sub-list for method output_type
-	7, // [7:7] is the sub-list for method input_type
-	7, // [7:7] is the sub-list for extension type_name
-	7, // [7:7] is the sub-list for extension extendee
-	0, // [0:7] is the sub-list for field type_name
+	4, // 1: hawser.adminpb.PlacementPreview.before:type_name -> hawser.adminpb.FailuresSurvived
+	4, // 2: hawser.adminpb.PlacementPreview.after:type_name -> hawser.adminpb.FailuresSurvived
+	5, // 3: hawser.adminpb.PlacementPreview.nodes:type_name -> hawser.adminpb.NodeData
+	3, // 4: hawser.adminpb.PlacementPreview.risks:type_name -> hawser.adminpb.PlacementRisk
+	0, // 5: hawser.adminpb.SetRuleRequest.rule:type_name -> hawser.adminpb.PlacementRule
+	2, // 6: hawser.adminpb.PlacementChange.preview:type_name -> hawser.adminpb.PlacementPreview
+	1, // 7: hawser.adminpb.ListRulesResponse.rules:type_name -> hawser.adminpb.RuleStatus
+	8, // [8:8] is the sub-list for method output_type
+	8, // [8:8] is the sub-list for method input_type
+	8, // [8:8] is the sub-list for extension type_name
+	8, // [8:8] is the sub-list for extension extendee
+	0, // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_proto_adminpb_rules_proto_init() }
@@ -863,7 +931,7 @@ func file_proto_adminpb_rules_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_adminpb_rules_proto_rawDesc), len(file_proto_adminpb_rules_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   11,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -34,6 +34,23 @@ func ParseLabels(texts []string) ([]*Label, error) {
 	return labels, CheckLabels(labels)
 }
 
+// ParseNodeLabels is ParseLabels for the labels of a member. Each key has one value, which can stand in a list.
+func ParseNodeLabels(texts []string) ([]*Label, error) {
+	labels, err := ParseLabels(texts)
+	if err != nil {
+		return nil, err
+	}
+	for i, l := range labels {
+		if i > 0 && labels[i-1].Key == l.Key {
+			return nil, fmt.Errorf("the label %s has two values, %q and %q", l.Key, labels[i-1].Value, l.Value)
+		}
+		if strings.Contains(l.Value, ",") || strings.TrimSpace(l.Value) != l.Value {
+			return nil, fmt.Errorf("the value of the label %s must have no comma, and no white space around it", l.Key)
+		}
+	}
+	return labels, nil
+}
+
 // CompareLabels orders labels by key, and then by value.
 func CompareLabels(a, b *Label) int {
 	return cmp.Or(cmp.Compare(a.GetKey(), b.GetKey()), cmp.Compare(a.GetValue(), b.GetValue()))

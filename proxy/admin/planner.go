@@ -16,6 +16,7 @@ import (
 type plannerClient struct {
 	access         Access
 	cluster        plannerLink
+	members        memberList
 	refusal        func(*placementpb.MemberResult) error
 	requestTimeout time.Duration
 }
@@ -49,7 +50,7 @@ func (p *plannerClient) read(ctx context.Context, withRanges bool) (*placementpb
 	return result.GetStatus(), p.access.Status(err)
 }
 
-// send sends a request under its permit. A rejection is an error.
+// send sends a request under its permit. A rejection is an error, and so is a refusal of risks.
 func (p *plannerClient) send(ctx context.Context, r *placementpb.PlacementRequest) (*placementpb.PlacementResult, error) {
 	ctx, cancel := context.WithTimeout(ctx, p.requestTimeout)
 	defer cancel()
@@ -62,6 +63,8 @@ func (p *plannerClient) send(ctx context.Context, r *placementpb.PlacementReques
 		return nil, router.ErrStalePermit
 	case result.Refused:
 		return nil, p.refusal(&placementpb.MemberResult{Reason: result.Reason})
+	case result.Outcome == placementpb.PlacementOutcome_PLACEMENT_OUTCOME_RISKY:
+		return nil, refusalOf(result)
 	case rejected:
 		return nil, status.Error(code, "hawser: "+result.Message)
 	}
@@ -80,9 +83,9 @@ func (p *plannerClient) progress(ctx context.Context, r *placementpb.PlacementRe
 	}
 	switch result.Outcome {
 	case placementpb.PlacementOutcome_PLACEMENT_OUTCOME_DONE:
-		return &adminpb.JobProgress{State: adminpb.JobProgress_STATE_DONE, Message: result.Message}, nil
+		return &adminpb.JobProgress{State: adminpb.JobProgress_STATE_DONE, Message: result.Message, Preview: p.preview(r, result)}, nil
 	case placementpb.PlacementOutcome_PLACEMENT_OUTCOME_PENDING:
-		return &adminpb.JobProgress{State: adminpb.JobProgress_STATE_RUNNING, Job: plannerJob(result.Job)}, nil
+		return &adminpb.JobProgress{State: adminpb.JobProgress_STATE_RUNNING, Job: plannerJob(result.Job), Preview: p.preview(r, result)}, nil
 	case placementpb.PlacementOutcome_PLACEMENT_OUTCOME_CANCELLED:
 		return &adminpb.JobProgress{State: adminpb.JobProgress_STATE_CANCELLED, Message: result.Message}, nil
 	}

@@ -20,6 +20,7 @@ type Service struct {
 	*diagnoseService
 	*upgradeService
 	*placementService
+	*ruleService
 	*settingsService
 	*jobService
 	*statusService
@@ -46,7 +47,7 @@ type Service struct {
 
 // New returns the service. It gives each subject its part of the configuration.
 func New(c Config) *Service {
-	planner := &plannerClient{access: c.Access, cluster: c.Cluster, refusal: c.Refusal, requestTimeout: c.RequestTimeout}
+	planner := &plannerClient{access: c.Access, cluster: c.Cluster, members: c.Members, refusal: c.Refusal, requestTimeout: c.RequestTimeout}
 	survey := &surveyor{
 		clusterID: c.ClusterID, planner: planner, router: c.Router, cluster: c.Cluster, members: c.Members,
 		version: c.ClusterVersion, leader: c.Leader, alarms: c.Alarms, requestTimeout: c.RequestTimeout,
@@ -69,6 +70,7 @@ func New(c Config) *Service {
 		upgradeService:  &upgradeService{access: c.Access, version: c.ClusterVersion, cluster: c.Cluster, members: c.Members},
 
 		placementService: &placementService{access: c.Access, planner: planner, members: c.Members},
+		ruleService:      &ruleService{access: c.Access, planner: planner, members: c.Members},
 		settingsService:  &settingsService{access: c.Access, planner: planner, members: c.Members, router: c.Router, requestTimeout: c.RequestTimeout},
 		jobService:       &jobService{access: c.Access, planner: planner, members: c.Members, refusal: c.Refusal, requestTimeout: c.RequestTimeout},
 		policyService:    &policyService{access: c.Access, planner: planner, policy: c.Policy, router: c.Router},

@@ -16,6 +16,7 @@ import (
 var shownText = map[protoreflect.Name]bool{
 	"name": true, "user": true, "users": true, "read_only_users": true, "role": true, "key": true, "range_end": true, "prefix": true,
 	"id": true, "version": true, "peerURLs": true, "backup_url": true, "backup_recipients": true, "endpoints": true,
+	"require": true, "forbid": true, "leader": true, "set": true, "remove": true,
 }
 
 const (

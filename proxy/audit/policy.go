@@ -57,6 +57,7 @@ var classes = map[string]class{
 	adminpb.Admin_ListJobs_FullMethodName:      read,
 	adminpb.Admin_ClusterStatus_FullMethodName: read,
 	adminpb.Admin_GetSettings_FullMethodName:   read,
+	adminpb.Admin_ListRules_FullMethodName:     read,
 	adminpb.Admin_PlanRebalance_FullMethodName: read,
 	adminpb.Admin_Usage_FullMethodName:         read,
 	adminpb.Admin_Top_FullMethodName:           read,
