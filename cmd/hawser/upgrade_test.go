@@ -30,14 +30,14 @@ func TestUpgradeCommands(t *testing.T) {
 	if err := json.Unmarshal([]byte(run("status", "-o", "json")), &st); err != nil {
 		t.Fatal(err)
 	}
-	if st.ClusterVersion != 7 || st.TargetVersion != 7 || st.CanFinish || len(st.Members) != 1 ||
-		*st.Members[0].MaxVersion != 7 || *st.Members[0].DataVersion != 7 {
+	if st.ClusterVersion != 8 || st.TargetVersion != 8 || st.CanFinish || len(st.Members) != 1 ||
+		*st.Members[0].MaxVersion != 8 || *st.Members[0].DataVersion != 8 {
 		t.Errorf("status %+v", st)
 	}
 	for _, step := range [][2]string{
-		{"finish", "The cluster version is already 7."},
-		{"finish -o json", `"previous_version": 7`},
-		{"status", "The cluster version is 7. There is nothing to finish."},
+		{"finish", "The cluster version is already 8."},
+		{"finish -o json", `"previous_version": 8`},
+		{"status", "The cluster version is 8. There is nothing to finish."},
 	} {
 		if out := run(strings.Fields(step[0])...); !strings.Contains(out, step[1]) {
 			t.Errorf("upgrade %s prints %q, want %q", step[0], out, step[1])

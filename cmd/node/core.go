@@ -45,6 +45,10 @@ func OpenCore(cfg CoreConfig) (_ *Core, err error) {
 	c.cfg.Router.EnsureDefaults()
 	c.cfg.Store.TickInterval = cfg.Tick
 	cfg.Engine.Logger, cfg.Engine.Stalled = c.log, c.measures.stalls.set
+	if cfg.Founding.GetJoined() != nil {
+		// The node can roll back while the others can. Its first cut raises the directory to the cluster's version.
+		cfg.Engine.ClusterVersion = uint32(placementpb.MinVersion)
+	}
 	e, err := engine.Open(cfg.Engine)
 	if err != nil {
 		return nil, err

@@ -4,17 +4,15 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
 // takeCut takes what the sequencer says of a revision (R6).
 func (c *Core) takeCut(cut *placementpb.Cut) {
+	membership.Upgrade{Directory: c.engine, Send: c.Client.Send, Logger: c.log}.Cut(cut)
 	c.serveCut(cut)
-	if step := cut.Upgrade; step != nil { // The sequencer of another release asks how far the data directory is raised.
-		report := &placementpb.VersionReport{Attempt: step.Attempt, StoredVersion: c.engine.ClusterVersion()}
-		c.Client.Send(&placementpb.ToSequencer{Body: &placementpb.ToSequencer_VersionReport{VersionReport: report}})
-	}
 	c.self.record.Cut(cut)
 	if cut.Auth != nil || len(cut.AuthChanges) > 0 {
 		c.events.Tenants(c.tenants().All())

@@ -25,6 +25,7 @@ func (c *Core) openPlacement() (*placement.Service, error) {
 	sc.KeepFirstRevision, sc.ElectionTicks = true, c.cfg.ElectionTicks
 	sc.NewSecret = membership.SecretsFrom(c.cfg.Random)
 	sc.Replicas = c.founding.ReplicaTarget(c.cfg.Replicas)
+	sc.FirstVersion = func() placementpb.Version { return c.Admission.LowestVersion() }
 	sc.AskedReplicas = c.cfg.Replicas
 	if c.founding.Joined == nil {
 		sc.Bootstrap = c.founding.FirstRanges(self.clusterID, c.cfg.Boundaries)

@@ -42,7 +42,7 @@ func (n *process) serve(meta proxy.Meta, storage proxy.Storage, quotaBytes int64
 	sc := proxy.Config{
 		Guard: n.guard, Passwords: n.passwords,
 		ClusterID: c.ClusterID, MemberID: c.NodeID, Members: c.Members,
-		Version: config.Version, ClusterVersion: c.Version,
+		Version: config.Version, ClusterVersion: clusterVersion{c.Version, c.Client},
 		Policy: c.Policy, Limiter: &c.Policy.Limiter, History: c.Policy.Meters,
 		Router: c.Router, Admission: c.Keyspace.Admission,
 		Role: c.Standby.Gate, AddOns: AddOns(c.Standby.Gate, &c.Gates.Moves),

@@ -85,7 +85,7 @@ func (c *Client) takeAnsweredLocked(m *placementpb.FromSequencer) *call {
 	key := ownerKey(m.GetTxn().GetOwner())
 	key.id = cmp.Or(m.GetQuery().GetId(), m.GetLease().GetId(), m.GetLeases().GetId(), m.GetSplit().GetId(),
 		m.GetCompact().GetId(), m.GetAuth().GetId(), m.GetAlarm().GetId(), m.GetNode().GetId(),
-		m.GetMember().GetId(), m.GetPlacement().GetId(), m.GetFollow().GetId(), m.GetTimes().GetId())
+		m.GetMember().GetId(), m.GetPlacement().GetId(), m.GetFollow().GetId(), m.GetTimes().GetId(), m.GetUpgrade().GetId())
 	k := c.mu.calls[key]
 	delete(c.mu.calls, key)
 	return k

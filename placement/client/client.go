@@ -182,7 +182,7 @@ func (c *Client) unlockAndSubscribe() {
 	m := &placementpb.ToSequencer{
 		ClusterId: c.cfg.ClusterID, NodeId: c.cfg.NodeID, Session: c.mu.session,
 		Body: &placementpb.ToSequencer_Subscribe{Subscribe: &placementpb.Subscribe{
-			MaxVersion: uint32(placementpb.MaxVersion), StoredVersion: uint32(placementpb.MaxVersion), Epoch: c.mu.epoch,
+			MaxVersion: uint32(placementpb.MaxVersion), Epoch: c.mu.epoch,
 			RevokesLeases: len(c.cfg.Incarnation) > 0, Incarnation: c.cfg.Incarnation, MetaReplica: c.cfg.MetaReplica}},
 	}
 	c.mu.Unlock()

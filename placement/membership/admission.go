@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
@@ -49,7 +50,7 @@ type AdmissionConfig struct {
 	MetaVoters func() []uint64
 	// HasQuorum reports whether a sequencer answers this node.
 	HasQuorum func() bool
-	// StoredVersion is the cluster version of this node's data directory.
+	// StoredVersion is the cluster version of this node's data directory at the start.
 	StoredVersion uint32
 	// ElectionTimeout is how long a founder may be silent before it counts as unreachable.
 	ElectionTimeout time.Duration
@@ -66,6 +67,8 @@ type Admission struct {
 	// messages and requests of other nodes.
 	ready, admitted         chan struct{}
 	markReady, markAdmitted func()
+	// lowestVersion is the result of LowestVersion. Only the holder of mu writes it.
+	lowestVersion atomic.Uint32
 
 	mu sync.Mutex
 	// untried are the founders that have not been asked yet, unconvinced those that have not
@@ -81,6 +84,7 @@ type Admission struct {
 func NewAdmission(c AdmissionConfig) *Admission {
 	a := &Admission{cfg: c, nodeID: c.Members.nodeID, incarnation: c.Members.incarnation, ready: make(chan struct{}), admitted: make(chan struct{})}
 	a.markReady, a.markAdmitted = sync.OnceFunc(func() { close(a.ready) }), sync.OnceFunc(func() { close(a.admitted) })
+	a.lowestVersion.Store(c.StoredVersion)
 	if c.Recorded().IsOther(a.nodeID, a.incarnation) {
 		c.Members.Refused()
 	}
@@ -122,6 +126,12 @@ func (a *Admission) update(change func()) {
 
 // Admitted reports whether the node takes part in the cluster.
 func (a *Admission) Admitted() bool { return background.Closed(a.admitted) }
+
+// LowestVersion returns the lowest cluster version of the data directories of this node and of the peers that
+// it has talked to. Those include all that have voted for it, so a new cluster can begin at that version.
+func (a *Admission) LowestVersion() placementpb.Version {
+	return placementpb.Version(a.lowestVersion.Load())
+}
 
 // WhenAdmitted is closed once the node is admitted.
 func (a *Admission) WhenAdmitted() <-chan struct{} { return a.admitted }
@@ -213,6 +223,7 @@ func (a *Admission) Take(node uint64, resp *placementpb.IntroduceResponse) error
 		a.untried = without(a.untried, node)
 		if err == nil {
 			a.unconvinced = without(a.unconvinced, node)
+			a.lowestVersion.Store(min(a.lowestVersion.Load(), resp.StoredVersion))
 		}
 	})
 	return err

@@ -119,7 +119,7 @@ func connectScaleNode(b *testing.B, index int, voters []string) *scaleNode {
 	cfg := scaleClient(index, link)
 	upgraded := sync.OnceFunc(func() { close(n.upgraded) })
 	cfg.Cut = func(c *placementpb.Cut) {
-		if c.ClusterVersion.Number() == placementpb.MaxVersion {
+		if c.ClusterVersion.Number() >= placementpb.MinVersion {
 			upgraded()
 		}
 	}

@@ -42,7 +42,10 @@ type Config struct {
 	// NewSecret returns a new token secret of placementpb.TokenSecretBytes random
 	// bytes.
 	NewSecret func() []byte
-	// minVersion is the cluster version that the sequencer commits before it serves. Tests lower it.
+	// FirstVersion returns the cluster version to commit if the cluster has none, or one below minVersion. No
+	// member may need to roll back below it. Default minVersion.
+	FirstVersion func() placementpb.Version
+	// minVersion is the lowest cluster version at which the sequencer serves. Tests change it.
 	minVersion placementpb.Version
 	// ProposeAtCut keeps proposals back until the Ready after a Cut. Requests can then share entries
 	// although the driver calls Ready after each of them.
@@ -67,5 +70,8 @@ func (c *Config) EnsureDefaults() {
 	c.MinRangeMaxBytes = cmp.Or(c.MinRangeMaxBytes, placementpb.MinRangeMaxBytes)
 	c.TickMillis = cmp.Or(c.TickMillis, 100)
 	c.minVersion = cmp.Or(c.minVersion, placementpb.MinVersion)
+	if c.FirstVersion == nil {
+		c.FirstVersion = func() placementpb.Version { return c.minVersion }
+	}
 	c.Leases.EnsureDefaults()
 }

@@ -39,6 +39,8 @@ func (s *Sequencer) Receive(m *placementpb.ToSequencer) {
 		s.changes.resume(n)
 	case *placementpb.ToSequencer_Deferral:
 		s.deferrals.receive(n, b.Deferral)
+	case *placementpb.ToSequencer_VersionReport:
+		n.versionReport = b.VersionReport
 	case *placementpb.ToSequencer_FenceReport:
 		s.fence.reported(b.FenceReport)
 		s.maybeServe()
@@ -96,7 +98,7 @@ func (s *Sequencer) judgeServing(n *node, m *placementpb.ToSequencer) {
 	case *placementpb.ToSequencer_Auth:
 		s.authentication.asked(n, b.Auth)
 	case *placementpb.ToSequencer_Upgrade:
-		s.version.asked(n, b.Upgrade)
+		s.upgrade.asked(n, b.Upgrade)
 	case *placementpb.ToSequencer_Alarm:
 		s.alarms.asked(n, b.Alarm)
 	case *placementpb.ToSequencer_Node:
@@ -145,7 +147,7 @@ func (s *Sequencer) hold(n *node, m *placementpb.ToSequencer) {
 		case *placementpb.ToSequencer_Query, *placementpb.ToSequencer_TxnCommit, *placementpb.ToSequencer_Split, *placementpb.ToSequencer_Compact, *placementpb.ToSequencer_Auth, *placementpb.ToSequencer_Alarm,
 			*placementpb.ToSequencer_Node, *placementpb.ToSequencer_LeaseGrant, *placementpb.ToSequencer_LeaseKeepAlive, *placementpb.ToSequencer_LeaseQuery,
 			*placementpb.ToSequencer_Member, *placementpb.ToSequencer_Placement, *placementpb.ToSequencer_ReplicaReport, *placementpb.ToSequencer_LeaseList, *placementpb.ToSequencer_LeaseClose,
-			*placementpb.ToSequencer_Follow, *placementpb.ToSequencer_Times:
+			*placementpb.ToSequencer_Follow, *placementpb.ToSequencer_Times, *placementpb.ToSequencer_Upgrade:
 			s.refuse(n, m, placementpb.RefusalReason_REFUSAL_REASON_NOT_SERVING)
 		case *placementpb.ToSequencer_Hold: // its node repeats it
 		default:
@@ -213,7 +215,7 @@ func (s *Sequencer) subscribe(m *placementpb.ToSequencer, sub *placementpb.Subsc
 		}
 		return
 	}
-	n.maxVersion, n.incarnation = placementpb.Version(sub.MaxVersion), incarnation
+	n.maxVersion, n.versionReport, n.incarnation = placementpb.Version(sub.MaxVersion), nil, incarnation
 	n.revokes, n.replica = sub.RevokesLeases, sub.MetaReplica
 	s.membership.heard(n)
 	s.sessionOver(n)

@@ -141,7 +141,7 @@ func (s *Sequencer) bootstrap() {
 // restored or migrated cluster comes first, and then a pending bump.
 func (s *Sequencer) start() {
 	if s.proposed.Version() < s.cfg.minVersion {
-		s.version.raise(s.cfg.minVersion)
+		s.version.raise(max(s.cfg.FirstVersion(), s.cfg.minVersion))
 	}
 	if s.committed.BumpPending {
 		s.bump()
@@ -304,4 +304,5 @@ func (s *Sequencer) Tick() {
 	s.deferrals.tick()
 	s.registrations.tick()
 	s.splits.tick()
+	s.upgrade.tick()
 }

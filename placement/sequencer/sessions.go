@@ -35,6 +35,8 @@ type node struct {
 	revokes bool
 	// maxVersion is the highest cluster version that it supports, 0 before its first session.
 	maxVersion placementpb.Version
+	// versionReport is the session's newest answer to a step of an upgrade, or nil.
+	versionReport *placementpb.VersionReport
 	// replica of the meta group that the node has and that looks at check_term, 0: none.
 	replica uint64
 	// probe is that of the message being judged, or 0. unconfirmed is the highest one that an
@@ -71,6 +73,11 @@ func newSessions(maxAborted int) sessions {
 
 // in says whether the node's session is this one and not over.
 func (n *node) in(session uint64) bool { return n.session == session && !n.ended }
+
+// lacks reports whether the node is known not to support a cluster version.
+func (n *node) lacks(version placementpb.Version) bool {
+	return n.maxVersion != 0 && n.maxVersion < version
+}
 
 // past says whether nothing of the session can be judged any more.
 func (n *node) past(session uint64) bool {

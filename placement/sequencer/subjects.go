@@ -35,6 +35,7 @@ type subjects struct {
 	alarms         alarms
 	backup         backupProgress
 	version        clusterVersion
+	upgrade        upgrade
 	membership     membership
 	deferrals      deferrals
 	following      following
@@ -109,9 +110,14 @@ func (s *Sequencer) wireSubjects() {
 	s.alarms = alarms{states: s.states, drafter: &s.drafter, speech: &s.speech}
 	s.backup = backupProgress{states: s.states, drafter: &s.drafter, speech: &s.speech}
 	s.version = clusterVersion{
-		states: s.states, drafter: &s.drafter, speech: &s.speech,
+		states: s.states, drafter: &s.drafter,
 		sequencer: s,
 		newSecret: s.cfg.NewSecret,
+	}
+	s.upgrade = upgrade{
+		states: s.states, speech: &s.speech, changes: &s.changes, sessions: &s.sessions,
+		membership: &s.membership, version: &s.version,
+		stepTicks: max(int(upgradeStepMillis/s.cfg.TickMillis), s.cfg.ElectionTicks),
 	}
 	s.membership = membership{
 		states: s.states, drafter: &s.drafter, speech: &s.speech,
@@ -138,6 +144,7 @@ func (s *Sequencer) fillCut(n *node, cut *placementpb.Cut) {
 		return
 	}
 	cut.ClusterVersion = ifNew(&n.told.ClusterVersion, st.VersionRecord())
+	cut.Upgrade = ifNew(&n.told.Upgrade, s.upgrade.step)
 	cut.Backup = ifNew(&n.told.Backup, st.Backup())
 	cut.Holds = ifNew(&n.told.Holds, st.Holds)
 	cut.Policy = ifNew(&n.told.Policy, st.Policy())

@@ -13,7 +13,6 @@ import (
 type clusterVersion struct {
 	states
 	drafter *drafter
-	speech  *speech
 
 	sequencer interface{ endSessions(match func(*node) bool) }
 
@@ -23,15 +22,6 @@ type clusterVersion struct {
 // reached reports whether a version, or a higher one, is committed.
 func (v *clusterVersion) reached(version placementpb.Version) bool {
 	return v.committed.Version() >= version
-}
-
-// asked answers a request to upgrade, for which nothing is left to do. The answer follows the cut with the version.
-func (v *clusterVersion) asked(n *node, r *placementpb.UpgradeRequest) {
-	result := &placementpb.UpgradeResult{Id: r.Id}
-	if !v.reached(placementpb.Version(r.Version)) {
-		result.Refused, result.Reason = true, placementpb.RefusalReason_REFUSAL_REASON_INVALID
-	}
-	v.speech.replyInOrder(n, v.speech.to(n, &placementpb.FromSequencer_Upgrade{Upgrade: result}), 0)
 }
 
 // raise proposes a higher version. An existing token secret stays, and so do all logins. The first secret
@@ -56,6 +46,6 @@ func (v *clusterVersion) rotateSecret() {
 // of a proxy which connected during the raise. Their next Subscribe is refused.
 func (v *clusterVersion) propose(record *placementpb.ClusterVersion) {
 	v.drafter.change(&placementpb.MetaCommand_ClusterVersion{ClusterVersion: record}, func() {
-		v.sequencer.endSessions(func(n *node) bool { return n.maxVersion != 0 && n.maxVersion < record.Number() })
+		v.sequencer.endSessions(func(n *node) bool { return n.lacks(record.Number()) })
 	})
 }

@@ -118,10 +118,12 @@ type Cluster interface {
 	Now() time.Time
 }
 
-// ClusterVersion is this server's copy of the cluster version.
+// ClusterVersion is this server's copy of the cluster version, and the way to raise it.
 type ClusterVersion interface {
 	// Current returns 0 if this node does not know the version yet.
 	Current() placementpb.Version
 	// Incarnation is that of adminpb.ServerInfoResponse.
 	Incarnation() uint64
+	// Raise has the sequencer raise it to placementpb.MaxVersion, and returns the final answer.
+	Raise(ctx context.Context) (*placementpb.UpgradeResult, error)
 }

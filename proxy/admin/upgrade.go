@@ -2,6 +2,8 @@ package admin
 
 import (
 	"context"
+	"fmt"
+	"strings"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -41,14 +43,76 @@ func (s *upgradeService) UpgradeStatus(ctx context.Context, _ *adminpb.UpgradeSt
 	return resp, nil
 }
 
-// FinishUpgrade finds nothing to raise: a cluster that serves has the only version that this release supports.
+// FinishUpgrade raises the cluster version to the highest that this release supports.
 func (s *upgradeService) FinishUpgrade(ctx context.Context, _ *adminpb.FinishUpgradeRequest) (*adminpb.FinishUpgradeResponse, error) {
 	if err := s.access.CheckRoot(ctx); err != nil {
 		return nil, err
 	}
-	version := uint32(s.version.Current())
-	if version == 0 {
+	before := s.version.Current()
+	if before == 0 {
 		return nil, errVersionUnknown
 	}
-	return &adminpb.FinishUpgradeResponse{PreviousVersion: version, ClusterVersion: version}, nil
+	if before < placementpb.MaxVersion {
+		if err := s.raise(ctx); err != nil {
+			return nil, err
+		}
+	}
+	return &adminpb.FinishUpgradeResponse{PreviousVersion: uint32(before), ClusterVersion: uint32(placementpb.MaxVersion)}, nil
+}
+
+// raise returns once the cluster has the highest version, or says why it cannot.
+func (s *upgradeService) raise(ctx context.Context) error {
+	// The sequencer checks this too. But one of an earlier release names nobody, and none answers without a quorum.
+	if blockers := upgradeBlockers(s.members.List(), askLoads(ctx, s.cluster)); len(blockers) > 0 {
+		return blockedUpgradeError(blockers)
+	}
+	switch result, err := s.version.Raise(ctx); {
+	case err != nil:
+		return s.access.Status(err)
+	case len(result.Blockers) > 0:
+		return blockedUpgradeError(result.Blockers)
+	case result.Refused:
+		return cannotRaiseError("the sequencer runs an older release (upgrade its member)")
+	}
+	return nil
+}
+
+// upgradeBlockers returns the members that have not answered, or do not support the highest version.
+func upgradeBlockers(members *placementpb.NodeList, loads map[uint64]*placementpb.NodeLoad) (blockers []*placementpb.UpgradeBlocker) {
+	for _, m := range members.GetNodes() {
+		blocker := &placementpb.UpgradeBlocker{NodeId: m.NodeId, Name: m.Name}
+		switch load := loads[m.NodeId]; {
+		case load == nil:
+			blocker.Obstacle = placementpb.UpgradeObstacle_UPGRADE_OBSTACLE_UNREACHABLE
+		case placementpb.Version(load.MaxVersion) < placementpb.MaxVersion:
+			blocker.Obstacle = placementpb.UpgradeObstacle_UPGRADE_OBSTACLE_OLD_RELEASE
+		default:
+			continue
+		}
+		blockers = append(blockers, blocker)
+	}
+	return blockers
+}
+
+var obstacleTexts = map[placementpb.UpgradeObstacle]string{
+	placementpb.UpgradeObstacle_UPGRADE_OBSTACLE_OLD_RELEASE:  "runs an older release (upgrade it)",
+	placementpb.UpgradeObstacle_UPGRADE_OBSTACLE_UNREACHABLE:  "does not answer (start it, or remove it from the cluster)",
+	placementpb.UpgradeObstacle_UPGRADE_OBSTACLE_NOT_PREPARED: "has not updated its data directory (check its log and try again)",
+}
+
+// blockedUpgradeError names the servers that keep the cluster version from rising.
+func blockedUpgradeError(blockers []*placementpb.UpgradeBlocker) error {
+	reasons := make([]string, len(blockers))
+	for i, b := range blockers {
+		if id := placementpb.NodeID(b.NodeId); b.Proxy {
+			reasons[i] = fmt.Sprintf("standalone proxy %s runs an older release (upgrade or stop it)", id)
+		} else {
+			reasons[i] = fmt.Sprintf("member %s (%q) %s", id, b.Name, obstacleTexts[b.Obstacle])
+		}
+	}
+	return cannotRaiseError(strings.Join(reasons, "; "))
+}
+
+func cannotRaiseError(reason string) error {
+	return status.Errorf(codes.FailedPrecondition, "hawser: cannot raise the cluster version to %d: %s", placementpb.MaxVersion, reason)
 }

@@ -8,7 +8,7 @@ import (
 // version allows, so releases that do not support that version must not open it.
 const (
 	raisedFormat = 3 // cluster version 2
-	newestFormat = 8 // cluster version 7
+	newestFormat = 9 // cluster version 8
 )
 
 // formatFor returns the format of a data directory at a cluster version, 0 for the newest.
@@ -27,7 +27,7 @@ func versionOf(format int) uint32 { return uint32(max(format, dataFormat) - data
 func (e *Engine) ClusterVersion() uint32 { return e.clusterVersion.Load() }
 
 // RaiseClusterVersion durably marks the data directory so that releases without support for
-// the cluster version refuse it. It cannot be undone. Only the migration at a start calls it.
+// the cluster version refuse it. It cannot be undone. Calls must not overlap.
 func (e *Engine) RaiseClusterVersion(version uint32) error {
 	switch {
 	case version <= e.ClusterVersion():

@@ -18,7 +18,7 @@ func TestDataDirectoryKeepsItsClusterVersion(t *testing.T) {
 		if got := e.ClusterVersion(); got != want {
 			t.Errorf("%s is at cluster version %d, want %d", dir, got, want)
 		}
-		if err := e.RaiseClusterVersion(8); err == nil {
+		if err := e.RaiseClusterVersion(9); err == nil {
 			t.Error("raised to an unknown version")
 		}
 		for _, err := range []error{e.Complete(), e.RaiseClusterVersion(raiseTo), e.Close()} {
@@ -33,7 +33,7 @@ func TestDataDirectoryKeepsItsClusterVersion(t *testing.T) {
 		return id.Format
 	}
 	got := [...]int{
-		visit("new", 0, 7, 1),
+		visit("new", 0, 8, 1),
 		visit("old", 1, 1, 1),
 		visit("old", 2, 1, 1), // opening does not raise it
 		visit("old", 2, 1, 2),
@@ -45,10 +45,11 @@ func TestDataDirectoryKeepsItsClusterVersion(t *testing.T) {
 		visit("old", 2, 4, 5),
 		visit("old", 2, 5, 6),
 		visit("old", 2, 6, 7),
+		visit("old", 0, 7, 8),
 		visit("skips", 1, 1, 3),
 		visit("joined", 2, 2, 2),
 	}
-	if want := [...]int{8, 2, 2, 3, 3, 3, 4, 4, 5, 6, 7, 8, 4, 3}; got != want {
+	if want := [...]int{9, 2, 2, 3, 3, 3, 4, 4, 5, 6, 7, 8, 9, 4, 3}; got != want {
 		t.Errorf("formats %v, want %v", got, want)
 	}
 }

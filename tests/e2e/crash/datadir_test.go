@@ -207,11 +207,11 @@ func TestDataDirectoryOfANewerFormat(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(name, bytes.Replace(b, []byte(`"format":8`), []byte(`"format":9,"more":[1]`), 1), 0o600); err != nil {
+	if err := os.WriteFile(name, bytes.Replace(b, []byte(`"format":9`), []byte(`"format":10,"more":[1]`), 1), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	before := contents(t, dir)
-	refused(t, dir, "newer release", "run that release", "format 9")
+	refused(t, dir, "newer release", "run that release", "format 10")
 	wantSame(t, dir, before)
 }
 
