@@ -151,7 +151,7 @@ type Config struct {
 	AcceptProxies bool
 	// AllowAnonymous lets a standalone proxy serve clients without the certificate that the members demand.
 	AllowAnonymous bool
-	// SnapshotRateBytes bounds the bytes a second of all snapshots that this node sends.
+	// SnapshotRateBytes bounds the bytes a second of all snapshots that this node sends. 0 leaves that to the node.
 	SnapshotRateBytes int64
 
 	// ClientTLS protects the addresses for clients, and those for metrics, that are https

@@ -85,8 +85,8 @@ func (c *Config) clusterOptions() []option {
 			&c.HeartbeatInterval, time.Millisecond, 10*time.Second).byDefault(100),
 		millisecondsOption("election-timeout", "Raft election timeout in milliseconds, at least 5 heartbeats",
 			&c.ElectionTimeout, time.Millisecond, maxElectionTimeout).byDefault(1000),
-		inBytes(integerOption("snapshot-rate-bytes", "bytes per second for all Raft snapshots that this member sends",
-			&c.SnapshotRateBytes, 1<<16, 1<<40).byDefault(96 << 20)),
+		inBytes(automaticOption("snapshot-rate-bytes", "bytes per second for all Raft snapshots that this member sends (default: 96 MiB, more for repairs)",
+			&c.SnapshotRateBytes, 1<<16, 1<<40)),
 	}
 }
 

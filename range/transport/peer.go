@@ -26,8 +26,8 @@ type peer struct {
 	// snapshots is a connection of its own.
 	snapshots *memberConn
 	control   controlLane
-	// These have one element for each urgent snapshot in flight, and for each demanded one beyond those.
-	sendingUrgent, sendingDemanded chan struct{}
+	// These have one element for each repair in flight, for each urgent snapshot, and for each demanded one beyond those.
+	sendingRepairs, sendingUrgent, sendingDemanded chan struct{}
 	// demand is the precedence of demanded snapshots over other urgent ones. It is per peer, because a
 	// slow receiver would otherwise keep the sender from serving the others.
 	demand precedence
@@ -76,7 +76,8 @@ const controlShare = 8
 func newPeer(t *Transport, node uint64, conn, snapshots, control *memberConn) *peer {
 	p := &peer{
 		t: t, node: node, conn: conn, snapshots: snapshots, wake: make(chan struct{}, 1),
-		sendingUrgent: make(chan struct{}, maxSnapshotSends), sendingDemanded: make(chan struct{}, maxSnapshotSends),
+		sendingRepairs: make(chan struct{}, maxSnapshotSends),
+		sendingUrgent:  make(chan struct{}, maxSnapshotSends), sendingDemanded: make(chan struct{}, maxSnapshotSends),
 		log: t.log.With(zap.String("peer", fmt.Sprintf("%x", node))),
 	}
 	p.wakeBulk = make(chan struct{}, 1)

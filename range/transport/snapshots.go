@@ -42,7 +42,7 @@ const (
 	snapshotService = "hawser.snapshots"
 	// maxSnapshotSends and maxSnapshotReceives bound the snapshots that a node sends and
 	// takes at once; more wait, or are refused. Each has a view of the engine open, or
-	// takes room on the disk. Urgent snapshots have further slots.
+	// takes room on the disk. Repairs and urgent snapshots have further slots, so many for each receiver.
 	maxSnapshotSends    = 2
 	maxSnapshotReceives = 4
 	// snapshotSilence without a chunk ends a stream: its sender hangs.
@@ -50,6 +50,9 @@ const (
 	// DefaultSnapshotRate is in bytes a second, over all snapshots that a node sends. It leaves
 	// a sixth of a gigabit link.
 	DefaultSnapshotRate = 96 << 20
+	// defaultRepairRate takes its place for repairs, while the link has no queue. One node often leads all
+	// the ranges that a lost member held, so it may send as much as eight nodes would.
+	defaultRepairRate = 8 * DefaultSnapshotRate
 )
 
 // sendError is the failure of a snapshot's stream. Its methods tell the sender what it means.
@@ -82,6 +85,10 @@ func (t *Transport) SendSnapshot(ctx context.Context, node uint64, u Urgency, ne
 		return err
 	}
 	defer release()
+	if u.Repair {
+		t.pace.repairs.Add(1)
+		defer t.pace.repairs.Add(-1)
+	}
 	// A receiver whose disk hangs must not keep the slot from other nodes' snapshots.
 	hung := time.AfterFunc(snapshotSilence, release)
 	defer hung.Stop()

@@ -55,7 +55,7 @@ type Config struct {
 	// taken. Called by several goroutines.
 	Snapshots func(from uint64) (SnapshotSink, error)
 	// SnapshotRate bounds the bytes a second of all snapshots that this node sends. 0 stands for
-	// DefaultSnapshotRate.
+	// DefaultSnapshotRate, and lets repairs go faster.
 	SnapshotRate int64
 	// Background makes the snapshots of moves yield.
 	Background *workbudget.Budget
@@ -98,7 +98,7 @@ type Transport struct {
 	network  *peernet.Network
 	warnings logging.Limiter
 
-	pace      pace          // of snapshots that this node sends
+	pace      *pace         // of snapshots that this node sends
 	sending   chan struct{} // has one element for each
 	receiving chan struct{} // and for each that it takes
 	// receivingUrgent is receiving for those that are urgent from their start.
@@ -128,7 +128,7 @@ func New(cfg Config) *Transport {
 	cfg.Network.Misdirected = func(from net.Addr, why peernet.WrongNodeError) { t.refused(from.String(), why) }
 	cfg.Network.ProbedBy = func(uint64, uint64) {} // Its streams follow, and are logged.
 	t.network = peernet.New(cfg.Network)
-	t.pace.perSecond, t.pace.budget = cmp.Or(cfg.SnapshotRate, DefaultSnapshotRate), cfg.Background
+	t.pace = newPace(cfg.SnapshotRate, cfg.Background, cfg.Congested)
 	t.mu.peers = make(map[uint64]*peer)
 	return t
 }

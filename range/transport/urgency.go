@@ -18,7 +18,8 @@ type Urgency struct {
 	// Demanded is closed, after Begun, when writes wait for it. The sender's other urgent snapshots
 	// for the same node then give way too.
 	Demanded <-chan struct{}
-	// Repair says that the range lacks a replica. The snapshot then keeps its rate on a busy machine, and moves yield to it.
+	// Repair says that the range lacks a replica. The snapshot then has slots and a default rate of its own, keeps
+	// its rate on a busy machine, and moves yield to it.
 	Repair bool
 	// Paused, unless it is nil, is set while the sender reads a chunk or waits for its turn.
 	Paused *atomic.Bool
@@ -57,11 +58,14 @@ func (p *precedence) giveWay(ctx context.Context, enough <-chan struct{}) error 
 	return nil
 }
 
-// sendSlot waits for a slot to send a snapshot in. Urgent slots are per peer, so that one peer
-// cannot take those of another. The returned function gives it back, and may be called repeatedly.
+// sendSlot waits for a slot to send a snapshot in. Those of repairs and urgent ones are per peer, so that one peer
+// cannot take those of another, and several receivers work at once. The returned function gives it back, and may be called repeatedly.
 func (t *Transport) sendSlot(ctx context.Context, p *peer, u Urgency) (release func(), err error) {
 	// Each level of urgency has its slots, and a channel that is closed when the snapshot rises to the next.
 	slots, rises := []chan struct{}{t.sending, p.sendingUrgent, p.sendingDemanded}, []<-chan struct{}{u.Begun, u.Demanded, nil}
+	if u.Repair && !t.pace.isLow() {
+		slots[0] = p.sendingRepairs
+	}
 	for level := 0; ; level++ {
 		select {
 		case slots[level] <- struct{}{}:
