@@ -29,7 +29,7 @@ func (p *peering) SendSnapshot(o *host.OutgoingSnapshot) {
 		case <-ctx.Done():
 		}
 		urgency := transport.Urgency{Begun: o.Urgent(), Demanded: o.Demanded(), Paused: &o.Paused}
-		urgency.Repair = !o.IsMove(int(p.core.Members.List().GetHeader().GetReplicas()))
+		urgency.Repair = !o.IsMove(p.core.Members.List())
 		err := p.transport.SendSnapshot(ctx, node, urgency, o.Next)
 		if p.repeats.ended(to, time.Now()) {
 			p.n.log.Warn("replica made no progress after repeated snapshots; backing off",

@@ -123,6 +123,7 @@ func (n *monitoredNode) Report(ranges []*placementpb.RangeStats) {
 		DiskFreeKnown: unreadable == nil, DiskStalled: c.pulse.Stalled(), Utilization: utilizationOf(c),
 	}
 	report.StuckSnapshots, report.DeliveredSnapshots = c.Ranges.Snapshots.Findings()
+	report.SendingSnapshots = c.Ranges.Snapshots.Progress()
 	if report.Quota > 0 { // the quota counts uncompressed bytes
 		report.DiskUsed = uint64(c.Quota.Used())
 	}

@@ -45,9 +45,15 @@ type carrierError interface {
 // waitsForAnotherReplica reports whether a receiver has refused for that reason. Only the text of its
 // error arrives, so these texts are part of the protocol.
 func waitsForAnotherReplica(cause string) bool {
-	return slices.ContainsFunc([]error{snapshot.ErrOverlap, snapshot.ErrPending, errNotErased, errRoomClaimed}, func(err error) bool {
+	return slices.ContainsFunc([]error{snapshot.ErrOverlap, snapshot.ErrPending, errNotErased}, func(err error) bool {
 		return strings.Contains(cause, err.Error())
 	})
+}
+
+// waitsForAnotherRange reports whether a receiver has refused because another range still has the keys, or its
+// snapshot the disk space. That is a queue, and no fault: if the other range makes no progress, its own snapshots show it.
+func waitsForAnotherRange(cause string) bool {
+	return snapshot.IsHeldByAnotherRange(cause) || strings.Contains(cause, errRoomClaimed.Error())
 }
 
 type recipient struct{ group, replica uint64 }
@@ -90,7 +96,8 @@ func (s *Snapshots) deliveryLocked(o *OutgoingSnapshot) *delivery {
 	return s.mu.deliveries[to]
 }
 
-// endedLocked takes the result of an attempt.
+// endedLocked takes the result of an attempt. One that has failed here, or has met a queue, is no evidence against
+// the receiver.
 func (s *Snapshots) endedLocked(o *OutgoingSnapshot, err error) {
 	if err == nil {
 		delete(s.mu.deliveries, recipient{o.Group, o.Replica})
@@ -105,6 +112,9 @@ func (s *Snapshots) endedLocked(o *OutgoingSnapshot, err error) {
 		return
 	}
 	d.silent = d.silent && o.quiet >= patientReviews
+	if waitsForAnotherRange(err.Error()) {
+		return
+	}
 	d.sinceFailure, d.noConnection = 0, known && carrier.Unconnected()
 	// A receiver that refuses the first chunk is heard only after some more have left.
 	d.cause, d.failures, d.furthest = err.Error(), d.failures+1, max(d.furthest, o.sent.Load()+installBytes)

@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"sync/atomic"
@@ -10,6 +11,8 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/durable"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/raftgroup"
 	"github.com/hawser-kv/hawser/range/snapshot"
 )
@@ -38,7 +41,9 @@ type OutgoingSnapshot struct {
 	demanded chan struct{}
 	// sent counts the bytes of its chunks.
 	sent atomic.Int64
-	// unreadable: it has failed on this node.
+	// versionBytes is that of source, for other goroutines.
+	versionBytes atomic.Int64
+	// unreadable: it has failed on this node, or this node has given it up as outdated.
 	unreadable bool
 	// reviewed is sent as of the last Review, and quiet counts the reviews since it has grown. They
 	// and giveUp are guarded by Snapshots.mu.
@@ -88,11 +93,19 @@ func (o *OutgoingSnapshot) Urgent() <-chan struct{} { return o.urgent }
 // IsUrgent reports whether Urgent is closed.
 func (o *OutgoingSnapshot) IsUrgent() bool { return background.Closed(o.urgent) }
 
-// IsMove reports whether the snapshot adds a replica to a range that has so many working voters already.
-func (o *OutgoingSnapshot) IsMove(wantedVoters int) bool {
-	h, voters := o.s.h, 0
+// IsMove reports whether the snapshot adds a replica to a range that has enough working voters already: as many
+// as its rule asks for, or else the cluster.
+func (o *OutgoingSnapshot) IsMove(members *placementpb.NodeList) bool {
+	h, voters := o.s.h, uint32(0)
 	d := h.Readers.Descriptor(o.Group)
-	for _, r := range d.GetReplicas() {
+	if d == nil {
+		return false
+	}
+	switch d.Replica(o.Replica).GetReason() {
+	case rangepb.MoveReason_MOVE_REASON_NODE_DOWN, rangepb.MoveReason_MOVE_REASON_CORRUPT:
+		return false
+	}
+	for _, r := range d.Replicas {
 		if !d.HasVoterOn(r.NodeId) {
 			continue
 		}
@@ -101,13 +114,25 @@ func (o *OutgoingSnapshot) IsMove(wantedVoters int) bool {
 		}
 		voters++
 	}
-	return d != nil && voters >= wantedVoters
+	return voters >= cmp.Or(members.Rules().For(d.Start).GetReplicas(), members.GetHeader().GetReplicas())
 }
 
-var errStale = errors.New("host: the range itself takes a snapshot")
+// outdated reports whether the snapshot is for a learner, and has keys that a split has since given to another
+// range. Its receiver would refuse that range's snapshots until this one has ended, although those keys may no longer
+// be meant for it. A voter's stale replica lets them overtake instead.
+func (o *OutgoingSnapshot) outdated() bool {
+	d := o.s.h.Readers.Known(o.Group)
+	return d.Replica(o.Replica).GetLearner() && o.source.Header().HasData && !d.Span().Covers(o.source.Header().Span)
+}
+
+var (
+	errStale    = errors.New("host: the range itself takes a snapshot")
+	errOutdated = errors.New("host: the range was split during its snapshot")
+)
 
 // Next appends the next chunk to dst. The first call takes the view of the engine that the
-// snapshot is of. The call does not rest, because the carrier paces the chunks.
+// snapshot is of. The call does not rest, because the carrier paces the chunks. After an error, Raft asks
+// for another snapshot.
 func (o *OutgoingSnapshot) Next(dst []byte) (chunk []byte, last bool, err error) {
 	defer func() {
 		o.unreadable = err != nil
@@ -130,7 +155,29 @@ func (o *OutgoingSnapshot) Next(dst []byte) (chunk []byte, last bool, err error)
 	if o.stale.Load() {
 		return nil, false, errStale
 	}
+	if err == nil && !last && o.outdated() {
+		return nil, false, errOutdated
+	}
+	o.versionBytes.Store(o.source.VersionBytes())
 	return chunk, last, err
+}
+
+// Progress returns how far the snapshots of ranges are that this node is sending, in the order of their ranges.
+// Those that have read no version yet are left out, so the list is as short as the number of open streams.
+func (s *Snapshots) Progress() (sending []*placementpb.SnapshotProgress) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, attempts := range s.mu.sending { // in any order: they are sorted below
+		for _, o := range attempts {
+			if sent := o.versionBytes.Load(); sent > 0 {
+				sending = append(sending, &placementpb.SnapshotProgress{RangeId: o.Group, ReplicaId: o.Replica, SentBytes: uint64(sent)})
+			}
+		}
+	}
+	slices.SortFunc(sending, func(a, b *placementpb.SnapshotProgress) int {
+		return cmp.Or(cmp.Compare(a.RangeId, b.RangeId), cmp.Compare(a.ReplicaId, b.ReplicaId), cmp.Compare(a.SentBytes, b.SentBytes))
+	})
+	return sending
 }
 
 // Done ends it and tells the group. err is nil if the receiver has installed it, or had no

@@ -37,10 +37,15 @@ type Source struct {
 	sum         sum
 	began, done bool
 	rows, bytes uint64
+	// versionBytes is the uncompressed size of the versions among those rows.
+	versionBytes int64
 }
 
 // part is a span of rows that a snapshot takes as they are.
-type part struct{ lower, upper []byte }
+type part struct {
+	lower, upper []byte
+	versions     bool
+}
 
 // NewSource freezes a view of the group that the message (raft's MsgSnap) is about, which must have
 // committed what the message names. The view keeps the keys that the range splits off later, even if
@@ -63,7 +68,7 @@ func NewSource(db *pebble.DB, group uint64, m *raftpb.Message) (_ *Source, err e
 		return nil, fmt.Errorf("snapshot of group %d: applied is %d, wanted is %d", group, md.GetIndex(), named.GetIndex())
 	}
 	for _, kind := range []byte{durable.KindApplied, durable.KindConfState, durable.KindDescriptor, durable.KindState} {
-		s.parts = append(s.parts, part{durable.GroupKey(group, kind), durable.GroupKey(group, kind+1)})
+		s.parts = append(s.parts, part{lower: durable.GroupKey(group, kind), upper: durable.GroupKey(group, kind+1)})
 	}
 	if group != durable.MetaGroupID {
 		if err := s.addVersions(group); err != nil {
@@ -92,7 +97,7 @@ func (s *Source) addVersions(group uint64) error {
 	}
 	s.floors = mvcc.MinThresholds(s.floors, mvcc.ThresholdsWithin(span.Start, span.End, mvcc.UnboundedThreshold, 0))
 	lower, upper := VersionsOf(span)
-	s.parts = append(s.parts, part{lower, upper})
+	s.parts = append(s.parts, part{lower: lower, upper: upper, versions: true})
 	s.header.Span, s.header.HasData, s.header.Floor = span, true, s.floors.Highest(span.Start, span.End)
 	return nil
 }
@@ -107,6 +112,10 @@ func VersionsOf(s rangepb.Span) (lower, upper []byte) {
 
 // Header says what the stream is of. Its DiskBytes may be set before the first Next.
 func (s *Source) Header() *Header { return s.header }
+
+// VersionBytes returns the size of the stored versions that the chunks so far have held, before compression.
+// After the last chunk it is the size of the range.
+func (s *Source) VersionBytes() int64 { return s.versionBytes }
 
 // Next appends the next chunk to dst, and says whether it is the last one. After the
 // last one there is none.
@@ -173,6 +182,9 @@ func (s *Source) appendNext(b []byte) (_ []byte, err error) {
 		b = s.appendRow(b, key, tombstone)
 	}
 	b = s.appendRow(b, s.it.Key(), value)
+	if s.parts[0].versions {
+		s.versionBytes += int64(len(s.it.Key()) + mvcc.RawRowLen(value))
+	}
 	s.it.Next()
 	return b, nil
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -55,8 +56,18 @@ type HeldError struct {
 	Span rangepb.Span
 }
 
+// wouldHave is in the text of each refusal for the keys of another range. A sender sees only that text.
+const wouldHave = " would have "
+
+// IsHeldByAnotherRange reports whether the text of an error says that a replica or a snapshot of another range has
+// keys of the span.
+func IsHeldByAnotherRange(cause string) bool {
+	_, details, overlaps := strings.Cut(cause, ErrOverlap.Error())
+	return overlaps && strings.Contains(details, wouldHave)
+}
+
 func (e *HeldError) Error() string {
-	return fmt.Sprintf("%v: range %d has %v, range %d would have %v", ErrOverlap, e.RangeID, e.Has, e.Of, e.Span)
+	return fmt.Sprintf("%v: range %d has %v, range %d"+wouldHave+"%v", ErrOverlap, e.RangeID, e.Has, e.Of, e.Span)
 }
 
 func (e *HeldError) Unwrap() error { return ErrOverlap }
@@ -80,7 +91,7 @@ func (s *Spans) Reserve(id uint64, span rangepb.Span, absorbed ...uint64) error 
 	}
 	for other, has := range s.reserved { // any of them will do
 		if has.Overlaps(span) {
-			return fmt.Errorf("%w: a snapshot of range %d with %v is being received, range %d would have %v", ErrOverlap, other, has, id, span)
+			return fmt.Errorf("%w: a snapshot of range %d with %v is being received, range %d"+wouldHave+"%v", ErrOverlap, other, has, id, span)
 		}
 	}
 	var held *HeldError
