@@ -12,11 +12,21 @@ import (
 // So a replica without a vote answers a pre-vote with a commit hint: the index and term of its
 // last committed entry, in a MsgHeartbeatResp, whose Commit field raft does not use. A replica
 // that has the same entry has the same log up to it, and may apply all of that.
+//
+// A promotion has the opposite problem. The new voter may have the longest log, and not know that
+// the promotion is committed. So a candidate that has committed more answers with a hint of its own.
 
-// hintCommit queues a hint for a candidate, if this replica has no vote. While a snapshot is being
-// installed, the commit index does not refer to the log.
+// hintCommit queues a hint for a candidate, if this replica has no vote.
 func (g *Group) hintCommit(m *raftpb.Message) {
-	if m.GetType() != raftpb.MsgPreVote || !g.nonVoter || g.committed == 0 || g.restoring != nil {
+	if m.GetType() == raftpb.MsgPreVote && g.nonVoter {
+		g.answerWithHint(m)
+	}
+}
+
+// answerWithHint queues a hint for the sender of a message. While a snapshot is being installed,
+// the commit index does not refer to the log.
+func (g *Group) answerWithHint(m *raftpb.Message) {
+	if g.committed == 0 || g.restoring != nil {
 		return
 	}
 	if term, err := g.log.Term(g.committed); err == nil {
@@ -33,7 +43,12 @@ func isCommitHint(m *raftpb.Message) bool {
 // takeCommitHint advances the commit index of a replica without a leader. raft takes a commit
 // index only from a leader, so the sender poses as one and is forgotten at once. The hint becomes
 // an empty append, which raft matches against its own log, including entries not yet written.
+// A sender that knows less gets a hint in return.
 func (g *Group) takeCommitHint(m *raftpb.Message) error {
+	if m.GetCommit() < g.committed {
+		g.answerWithHint(m)
+		return nil
+	}
 	status := g.rn.BasicStatus()
 	if status.Lead != raft.None || g.restoring != nil || m.GetCommit() <= status.HardState.GetCommit() {
 		return nil
