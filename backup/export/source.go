@@ -110,13 +110,7 @@ func (s *Saver) pin(ctx context.Context, pinned *atomic.Bool) (_ *backup.Source,
 }
 
 func (s *Saver) lacksQuorum(d *rangepb.RangeDescriptor) bool {
-	down, voters := 0, d.Voters()
-	for _, r := range voters {
-		if r.NodeId != s.Engine.Identity.NodeID && s.Unreachable(r.NodeId) {
-			down++
-		}
-	}
-	return 2*down >= len(voters)
+	return !d.IsQuorum(func(r *rangepb.Replica) bool { return r.NodeId == s.Engine.Identity.NodeID || !s.Unreachable(r.NodeId) })
 }
 
 // consent returns the risks that the caller or the member's flag accepts.

@@ -369,6 +369,7 @@ func (e *evidence) trustMajorities() {
 // piecesWithQuorum finds the ranges that have lost nothing: a majority of their replicas has every
 // committed entry, and a majority of the meta group has every transaction that is still to come. That
 // holds during a change of replicas: the directory is at most one step behind (R12), so the majorities overlap.
+// In a joint configuration it takes a majority of the voters before it, and one of those after it.
 // A voter that awaits its first snapshot counts as one with an empty log.
 func (e *evidence) piecesWithQuorum() (found pieces) {
 	if !e.meta.hasQuorum {
@@ -380,20 +381,19 @@ func (e *evidence) piecesWithQuorum() (found pieces) {
 	}
 	parents := e.parentsOfHalves()
 	for _, r := range e.meta.state.Ranges() {
-		present := 0
+		var present []*survivor
 		for _, held := range replicas[r.Desc.RangeId] {
 			if held.isVoterOf(r.Desc) {
-				present++
+				present = append(present, held.on)
 			}
 		}
 		for _, s := range e.survivors {
-			if present <= len(r.Desc.Voters())/2 && s.awaitsSnapshot(r.Desc) {
-				present++
+			if !areQuorum(present, r.Desc) && s.awaitsSnapshot(r.Desc) {
+				present = append(present, s)
 			}
 		}
-		voters, _ := r.Desc.ReplicaIDs()
 		current := func(p *piece) bool {
-			if 2*present <= len(voters) || p.source == nil || len(p.source.stages) > 1 {
+			if !areQuorum(present, r.Desc) || p.source == nil || len(p.source.stages) > 1 {
 				return false
 			}
 			d := p.source.applied

@@ -14,14 +14,21 @@ import (
 // acknowledged nothing in the parent's log or in that of a half, so it counts too.
 func (e *evidence) keysHaveQuorum(d, parent *rangepb.RangeDescriptor) bool {
 	voters := slices.DeleteFunc(slices.Clone(e.survivors), func(s *survivor) bool { return !d.HasVoterOn(s.NodeID) })
-	if 2*len(voters) <= len(d.Voters()) {
+	if !areQuorum(voters, d) {
 		return false
 	}
 	voters = slices.DeleteFunc(voters, func(s *survivor) bool {
 		awaitsParent := parent != nil && s.awaitsSnapshot(parent)
 		return !awaitsParent && !s.holdsWithVoters(d, e.pieces)
 	})
-	return 2*len(voters) > len(d.Voters())
+	return areQuorum(voters, d)
+}
+
+// areQuorum reports whether the voters of d on some survivors could commit by themselves.
+func areQuorum(survivors []*survivor, d *rangepb.RangeDescriptor) bool {
+	return d.IsQuorum(func(r *rangepb.Replica) bool {
+		return slices.ContainsFunc(survivors, func(s *survivor) bool { return s.NodeID == r.NodeId })
+	})
 }
 
 // holdsWithVoters reports whether the survivor has all keys of d, in replicas that have the voters
@@ -60,7 +67,11 @@ func (s *survivor) awaitsSnapshot(d *rangepb.RangeDescriptor) bool {
 	})
 }
 
+// sameVoters reports whether the same nodes are a quorum under both descriptors.
 func sameVoters(a, b *rangepb.RangeDescriptor) bool {
+	if a.IsJoint() || b.IsJoint() { // No split or merge passes that on.
+		return a.RangeId == b.RangeId && a.ReplicaSetVersion == b.ReplicaSetVersion
+	}
 	return len(a.Voters()) == len(b.Voters()) &&
 		!slices.ContainsFunc(a.Voters(), func(r *rangepb.Replica) bool { return !b.HasVoterOn(r.NodeId) })
 }

@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/hawser-kv/hawser/mvcc"
@@ -221,6 +222,35 @@ func TestRightHalfIsPreferredToADeposedLeadersCopy(t *testing.T) {
 		check(t, err)
 		if from := e.pieces.at(right.Start).source.on; from != current {
 			t.Errorf("the right half comes from the deposed leader on node %d", from.NodeID)
+		}
+	}
+}
+
+// Node 4 replaces node 3 in an idle range. Half of the four voters may have all that was committed, or nothing.
+func TestJointConfigurationNeedsBothMajorities(t *testing.T) {
+	const idle, written = 10, 50
+	for _, c := range []struct {
+		unreadable []uint64
+		want       int64
+	}{{[]uint64{3, 4}, written}, {[]uint64{1}, written}, {[]uint64{1, 2}, idle}, {[]uint64{1, 3}, idle}, {[]uint64{1, 4}, idle}} {
+		voters := []*rangepb.Replica{{NodeId: 1, ReplicaId: 1}, {NodeId: 2, ReplicaId: 2}, {NodeId: 3, ReplicaId: 3}}
+		cluster := meta.NewBootstrap(7, [][]byte{[]byte("m")}, voters)
+		cluster.Nodes = []*placementpb.Node{{NodeId: 1}, {NodeId: 2}, {NodeId: 3}, {NodeId: 4}}
+		for _, d := range cluster.Ranges {
+			d.Replicas = append(slices.Clip(voters), &rangepb.Replica{NodeId: 4, ReplicaId: 4, Replaces: 3, Joint: d.RangeId == 2})
+		}
+		var survivors []*survivor
+		for id := uint64(1); id <= 4; id++ {
+			s := survivorAt(t, id, cluster, idle, cluster.Ranges...)
+			put := mvcc.AppendEffects(nil, []mvcc.Effect{{Key: []byte("a"), Version: 1}})
+			check(t, s.replicas[0].take(&replica.LoggedCommand{Epoch: cluster.Ranges[0].Epoch, Revision: written, Effects: put}, false))
+			s.replicas[1].unreadable = slices.Contains(c.unreadable, id)
+			survivors = append(survivors, s)
+		}
+		e, err := gather(survivors, t.Errorf)
+		check(t, err)
+		if _, proven, err := e.prefix(); proven != c.want || err != nil {
+			t.Errorf("without the replicas %v, revision %d is proven, want %d (%v)", c.unreadable, proven, c.want, err)
 		}
 	}
 }

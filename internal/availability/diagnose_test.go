@@ -59,6 +59,11 @@ func promoted(node uint64) change {
 	}
 }
 
+// replacing has node 4 replace node 1 in range 1, in a joint configuration.
+func replacing(s *Survey) {
+	s.Ranges[0].Replicas = append(s.Ranges[0].Replicas, &rangepb.Replica{NodeId: 4, ReplicaId: 4, Replaces: 1, Joint: true})
+}
+
 func unserved(s *Survey) { s.Serving = false }
 
 // fence has a sequencer on node 2 wait for all ranges of its predecessor on node 1.
@@ -77,10 +82,12 @@ func TestDiagnosis(t *testing.T) {
 		// excused are the nodes that are excused in range 1.
 		excused []uint64
 	}{
-		"all is well":       {five(), nil, "", "", nil},
-		"one node is down":  {five(), []change{down(3)}, "", "", nil},
-		"an election":       {five(), []change{down(1), stall(2, 1, 7), stall(3, 1, 7)}, "", "", nil},
-		"a spare is behind": {five(), []change{stall(2, 0, 0)}, "", "", nil},
+		"all is well":                             {five(), nil, "", "", nil},
+		"one node is down":                        {five(), []change{down(3)}, "", "", nil},
+		"an election":                             {five(), []change{down(1), stall(2, 1, 7), stall(3, 1, 7)}, "", "", nil},
+		"a spare is behind":                       {five(), []change{stall(2, 0, 0)}, "", "", nil},
+		"both nodes of a joint move are down":     {five(), []change{replacing, down(1, 4)}, "", "", nil},
+		"the old voters of a joint move are down": {five(), []change{replacing, down(1, 2)}, "nodes-down[1][1 2]", "", []uint64{3, 4, 5}},
 		"two nodes are down": {five(), []change{down(1, 2), stall(3, 1, 7)},
 			"nodes-down[1][1 2]", `1 of 2 ranges: range 1 (from "\x1b0" to "\x1b1"). Votes are missing: no answer from "n1\n" and "n2\n". Start`, []uint64{3, 4, 5}},
 		"a corrupt replica": {five(), []change{down(1), corrupt(2)}, "replica-corrupt[1][1 2]", `a corrupt replica on "n2\n"`, []uint64{2, 3, 4, 5}},

@@ -44,15 +44,19 @@ func (x RangeState) Majority() int { return x.Voters/2 + 1 }
 
 // Reason returns why the range has no quorum, or "" if it has one.
 func (x RangeState) Reason() Reason {
-	switch spare := x.Voters - x.Majority(); {
-	case len(x.down) > spare:
+	switch {
+	case !x.hasQuorumWithout(x.down):
 		return NodesDown
-	case len(x.down)+len(x.corrupt) > spare:
+	case !x.hasQuorumWithout(slices.Concat(x.down, x.corrupt)):
 		return ReplicaCorrupt
-	case len(x.down)+len(x.corrupt)+len(x.behind) > spare:
+	case !x.hasQuorumWithout(slices.Concat(x.down, x.corrupt, x.behind)):
 		return ReplicaBehind
 	}
 	return ""
+}
+
+func (x RangeState) hasQuorumWithout(nodes []uint64) bool {
+	return x.Desc.IsQuorum(func(r *rangepb.Replica) bool { return !slices.Contains(nodes, r.NodeId) })
 }
 
 // excuses reports whether a range without a quorum would still have none if a node were caught up.

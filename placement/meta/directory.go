@@ -192,7 +192,7 @@ func (s *State) split(e *entry, sp *placementpb.Split) error {
 	switch {
 	case r == nil || !r.Active:
 		return e.invalid("split of r%d, which is unknown or inactive", left.RangeId)
-	case r.Intent != nil:
+	case r.Intent != nil || r.Desc.IsJoint():
 		return e.invalid("split of r%d, whose replicas are changing", left.RangeId)
 	case left.Epoch != r.Desc.Epoch+1 || right.Epoch == 0:
 		return e.invalid("split of r%d epoch %d into epochs %d and %d", left.RangeId, r.Desc.Epoch, left.Epoch, right.Epoch)

@@ -25,7 +25,7 @@ func (s *State) merge(e *entry, m *placementpb.Merge) error {
 	switch {
 	case left == nil || right == nil || !left.Active:
 		return e.invalid("merge of r%d and r%d: one is unknown, or the first is inactive", m.Merged.GetRangeId(), m.Right.GetRangeId())
-	case left.Intent != nil || right.Intent != nil:
+	case left.Intent != nil || right.Intent != nil || left.Desc.IsJoint() || right.Desc.IsJoint():
 		return e.invalid("merge of r%d and r%d, whose replicas are changing", m.Merged.RangeId, m.Right.RangeId)
 	case !proto.Equal(right.Desc, m.Right) || !m.Extends(left.Desc):
 		return e.invalid("merge of %v and %v into %v", left.Desc, right.Desc, m)

@@ -75,7 +75,7 @@ func (x *ledger) frozen() bool { return x.merge != nil && x.merge.frozen && x.me
 
 // mergeable reports whether the range's descriptor is committed, stable, and has only voters.
 func (x *ledger) mergeable() bool {
-	return x.desc == x.committed && x.intent == nil && !x.splitPending() && !x.merging() &&
+	return x.desc == x.committed && x.intent == nil && !x.desc.IsJoint() && !x.splitPending() && !x.merging() &&
 		len(x.desc.Voters()) == len(x.desc.Replicas)
 }
 

@@ -259,11 +259,12 @@ func TestMergeOfInactiveRangesActivatesTheLeftOne(t *testing.T) {
 
 func TestMergeNeedsTheSameVotersAndNoOtherChange(t *testing.T) {
 	for name, change := range map[string]func(x, y *ledger){
-		"other nodes": func(_, y *ledger) { y.desc.Replicas[0].NodeId = 4 },
-		"fewer nodes": func(_, y *ledger) { y.desc.Replicas = y.desc.Replicas[1:] },
-		"a learner":   func(x, _ *ledger) { x.desc.Replicas[0].Learner = true },
-		"an intent":   func(_, y *ledger) { y.intent = &placementpb.ReplicaIntent{} },
-		"a merge":     func(_, y *ledger) { y.merge = &merge{} },
+		"other nodes":  func(_, y *ledger) { y.desc.Replicas[0].NodeId = 4 },
+		"fewer nodes":  func(_, y *ledger) { y.desc.Replicas = y.desc.Replicas[1:] },
+		"a learner":    func(x, _ *ledger) { x.desc.Replicas[0].Learner = true },
+		"a joint move": func(x, _ *ledger) { x.desc.Replicas[0].Joint = true },
+		"an intent":    func(_, y *ledger) { y.intent = &placementpb.ReplicaIntent{} },
+		"a merge":      func(_, y *ledger) { y.merge = &merge{} },
 		"a split": func(x, _ *ledger) {
 			x.decided = []decided{{entry: &placementpb.Decided{Entry: &placementpb.Decided_Split{Split: &placementpb.DecidedSplit{}}}}}
 		},

@@ -108,7 +108,7 @@ func (s *splits) split(x *ledger, r *splitRequest) {
 		s.boundaryExists(holder, r)
 		return
 	}
-	if holder != x || x.splitPending() || x.intent != nil || x.merging() || s.deferrals.cover(x) {
+	if holder != x || x.splitPending() || x.intent != nil || x.desc.IsJoint() || x.merging() || s.deferrals.cover(x) {
 		s.refuseAsBusy(r)
 		return
 	}

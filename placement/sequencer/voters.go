@@ -37,9 +37,9 @@ func metaVotersOf(members *placementpb.NodeList, progress []*rangepb.ReplicaProg
 }
 
 // holds reports whether the range's replicas are exactly the meta group's voters. A majority of
-// them is up whenever a sequencer can be elected.
+// them is up whenever a sequencer can be elected. A joint configuration may need more than that.
 func (v *metaVoters) holds(d *rangepb.RangeDescriptor) bool {
-	if v.quorum == nil || len(d.Replicas) != len(v.quorum.Nodes)+1 {
+	if v.quorum == nil || len(d.Replicas) != len(v.quorum.Nodes)+1 || d.IsJoint() {
 		return false
 	}
 	return !slices.ContainsFunc(d.Replicas, func(r *rangepb.Replica) bool {

@@ -61,10 +61,10 @@ type leaderSearch struct {
 	// done gets the last node's error, or the reason why no node took the request.
 	done func(error)
 
-	// node is being asked, and tried have refused.
+	// node is being asked, and tried have refused. Of these, damaged have a corrupt replica.
 	node    uint64
 	tried   []uint64
-	damaged int
+	damaged []uint64
 	refusal error
 	// unsure: the last leader was passed over, and no other is known.
 	unsure bool
@@ -111,8 +111,9 @@ func (s *leaderSearch) answered(err error) {
 	case errors.Is(err, ErrNotSent):
 		s.refusal = failed(rangepb.NotLeader, s.rangeID, err)
 	case isDamaged(err):
-		// While the other voters are a majority, they have a leader or will elect one.
-		if s.damaged++; s.damaged > (len(s.r.cfg.Descriptor(s.rangeID).Voters())-1)/2 {
+		// While the other voters are a quorum, they have a leader or will elect one.
+		s.damaged = append(s.damaged, s.node)
+		if !s.r.cfg.Descriptor(s.rangeID).IsQuorum(func(r *rangepb.Replica) bool { return !slices.Contains(s.damaged, r.NodeId) }) {
 			s.done(failed(rangepb.Corrupt, s.rangeID, err))
 			return
 		}

@@ -100,7 +100,8 @@ func (i *IncomingSnapshot) need(h *snapshot.Header, canPatch bool) (whole, patch
 
 // available returns how many more bytes a snapshot may write. One that only adds a replica gets less.
 func (i *IncomingSnapshot) available(h *snapshot.Header) int64 {
-	votes := slices.Contains(h.Message.GetSnapshot().GetMetadata().GetConfState().GetVoters(), h.Message.GetTo())
+	conf := h.Message.GetSnapshot().GetMetadata().GetConfState()
+	votes := slices.Contains(conf.GetVoters(), h.Message.GetTo()) || slices.Contains(conf.GetVotersOutgoing(), h.Message.GetTo())
 	return i.s.h.Store.Disk().SnapshotRoom(votes || !h.HasData || i.s.h.Readers.Known(h.Group) != nil)
 }
 

@@ -66,17 +66,17 @@ func (g *Group) AwaitsSnapshot() bool { return len(g.awaited()) > 0 }
 
 // awaited returns the live voters that need a snapshot, unless the others are a quorum.
 func (g *Group) awaited() (voters []uint64) {
-	able := 1
+	able := append(make([]uint64, 0, 8), g.replica) // It stays on the stack.
 	g.eachOtherVoter(func(id uint64, _ tracker.Progress, needsSnapshot bool) {
 		switch {
 		case !g.Sleep.Hears(id):
 		case needsSnapshot:
 			voters = append(voters, id)
 		default:
-			able++
+			able = append(able, id)
 		}
 	})
-	if able > len(g.voters)/2 {
+	if g.isQuorum(able) {
 		return nil
 	}
 	return voters

@@ -14,6 +14,9 @@ import (
 // ErrChangePending says that an earlier change of the configuration is not applied yet.
 var ErrChangePending = errors.New("raftgroup: a configuration change is pending")
 
+// ErrJoint says that the group is in a joint configuration, and that the change does not leave it.
+var ErrJoint = errors.New("raftgroup: only the demotion of the outgoing voter can follow a joint configuration")
+
 // Progress returns what the leader knows of each replica of the applied configuration, in
 // the order of their ids. It returns nil on a replica that does not lead. A learner is silent while it
 // installs a snapshot, so it is then down only with its node; the snapshot's carrier judges the rest.
@@ -52,8 +55,8 @@ func (g *Group) ChangePending() bool { return g.changePending }
 
 // ChangeReplica proposes one step of a reconfiguration; context goes to
 // Machine.ApplyConfChange. It proposes only when the log holds no other unapplied change, so
-// the step is applied to the configuration that the caller sees now. Errors: ErrNotLeader,
-// ErrNotServing, ErrChangePending.
+// the step is applied to the configuration that the caller sees now. A joint promotion must name
+// the replica that it replaces. Errors: ErrNotLeader, ErrNotServing, ErrChangePending, ErrJoint.
 func (g *Group) ChangeReplica(c *rangepb.ReplicaChange, context []byte) error {
 	switch {
 	case g.state != raft.StateLeader:
@@ -63,18 +66,36 @@ func (g *Group) ChangeReplica(c *rangepb.ReplicaChange, context []byte) error {
 	case g.changePending:
 		return ErrChangePending
 	}
-	kind, id := raftpb.ConfChangeUpdateNode, g.replica // changes nothing
-	switch c.GetKind() {
-	case rangepb.ReplicaChange_KIND_ADD_LEARNER, rangepb.ReplicaChange_KIND_DEMOTE:
-		kind, id = raftpb.ConfChangeAddLearnerNode, c.ReplicaId
-	case rangepb.ReplicaChange_KIND_PROMOTE:
-		kind, id = raftpb.ConfChangeAddNode, c.ReplicaId
-	case rangepb.ReplicaChange_KIND_REMOVE_LEARNER:
-		kind, id = raftpb.ConfChangeRemoveNode, c.ReplicaId
+	cc := &raftpb.ConfChangeV2{Context: context} // Without changes, it leaves a joint configuration.
+	switch {
+	case g.isJoint():
+		if c.GetKind() != rangepb.ReplicaChange_KIND_DEMOTE || !g.isLeaving(c.ReplicaId) {
+			return ErrJoint
+		}
+	case c.GetKind() == rangepb.ReplicaChange_KIND_PROMOTE && c.Joint:
+		cc.Transition = raftpb.ConfChangeTransitionJointExplicit.Enum()
+		cc.Changes = append(cc.Changes, single(raftpb.ConfChangeAddNode, c.ReplicaId), single(raftpb.ConfChangeAddLearnerNode, c.Replaces))
+	default:
+		cc.Changes = append(cc.Changes, g.simpleChange(c))
 	}
-	err := g.ProposeConfChange(&raftpb.ConfChangeV2{
-		Changes: []*raftpb.ConfChangeSingle{{Type: kind.Enum(), NodeId: &id}}, Context: context,
-	})
+	err := g.ProposeConfChange(cc)
 	g.changePending = err == nil
 	return err
+}
+
+// simpleChange returns raft's form of a step that changes at most one vote.
+func (g *Group) simpleChange(c *rangepb.ReplicaChange) *raftpb.ConfChangeSingle {
+	switch c.GetKind() {
+	case rangepb.ReplicaChange_KIND_ADD_LEARNER, rangepb.ReplicaChange_KIND_DEMOTE:
+		return single(raftpb.ConfChangeAddLearnerNode, c.ReplicaId)
+	case rangepb.ReplicaChange_KIND_PROMOTE:
+		return single(raftpb.ConfChangeAddNode, c.ReplicaId)
+	case rangepb.ReplicaChange_KIND_REMOVE_LEARNER:
+		return single(raftpb.ConfChangeRemoveNode, c.ReplicaId)
+	}
+	return single(raftpb.ConfChangeUpdateNode, g.replica) // changes nothing
+}
+
+func single(kind raftpb.ConfChangeType, replica uint64) *raftpb.ConfChangeSingle {
+	return &raftpb.ConfChangeSingle{Type: kind.Enum(), NodeId: &replica}
 }

@@ -56,7 +56,8 @@ func (l *leader) successor(desc *rangepb.RangeDescriptor) (node uint64) {
 }
 
 // proposeIntent proposes the change if it is safe now. After an election timeout it
-// declines the change instead, so that an intent never blocks splits for long.
+// declines the change instead, so that an intent never blocks splits for long. It never declines
+// to leave a joint configuration: raft allows nothing else there, and whoever can commit in it can commit after it.
 func (l *leader) proposeIntent(in *placementpb.ReplicaIntent) {
 	if l.group.ChangePending() || l.transfer.under() {
 		return
@@ -66,7 +67,7 @@ func (l *leader) proposeIntent(in *placementpb.ReplicaIntent) {
 	demotesLeader := in.Change.GetKind() == rangepb.ReplicaChange_KIND_DEMOTE && in.Change.NodeId == l.env.NodeID
 	switch safe := misfit == nil && in.Change.KeepsQuorum(l.group.Progress()); {
 	case safe && !demotesLeader:
-	case l.tick >= l.intent.since+uint64(l.limits.AbdicateTicks):
+	case l.tick >= l.intent.since+uint64(l.limits.AbdicateTicks) && !desc.IsJoint():
 		in = &placementpb.ReplicaIntent{RangeId: in.RangeId, Version: in.Version}
 	case safe:
 		// The next leader demotes this replica, so no write has an ambiguous result.
@@ -75,9 +76,19 @@ func (l *leader) proposeIntent(in *placementpb.ReplicaIntent) {
 	default:
 		return
 	}
-	if err := l.group.ChangeReplica(in.Change, appendMessage([]byte{changeFormat}, in)); err != nil {
+	if err := l.group.ChangeReplica(withReplaced(in.Change, desc), appendMessage([]byte{changeFormat}, in)); err != nil {
 		l.log.Debug("replica change not proposed", zap.Error(err)) // the next poll retries
 	}
+}
+
+// withReplaced returns a change that names the old replica if it is a joint promotion.
+func withReplaced(c *rangepb.ReplicaChange, desc *rangepb.RangeDescriptor) *rangepb.ReplicaChange {
+	if !c.GetJoint() {
+		return c
+	}
+	c = proto.CloneOf(c)
+	c.Replaces = desc.Replica(c.ReplicaId).GetReplaces()
+	return c
 }
 
 // maybeReportReplicas reports the end of an intent without waiting for the next poll.
@@ -129,10 +140,23 @@ func descriptorAfter(desc *rangepb.RangeDescriptor, conf *raftpb.ConfState, cont
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrCorrupt, err)
 	}
-	if voters, learners := next.ReplicaIDs(); !sameIDs(voters, conf.GetVoters()) || !sameIDs(learners, conf.GetLearners()) {
+	if !describes(next, conf) {
 		return nil, fmt.Errorf("%w: descriptor %v differs from Raft configuration %v", ErrCorrupt, next, conf)
 	}
 	return next, nil
+}
+
+// describes reports whether a descriptor stands for a Raft configuration.
+func describes(desc *rangepb.RangeDescriptor, conf *raftpb.ConfState) bool {
+	voters, learners := desc.ReplicaIDs()
+	var outgoing, leaving []uint64
+	if incoming, old := desc.Move(); desc.IsJoint() {
+		outgoing = slices.DeleteFunc(slices.Clone(voters), func(id uint64) bool { return id == incoming.GetReplicaId() })
+		leaving = []uint64{old.GetReplicaId()}
+		voters = slices.DeleteFunc(voters, func(id uint64) bool { return id == old.GetReplicaId() })
+	}
+	return sameIDs(voters, conf.GetVoters()) && sameIDs(learners, conf.GetLearners()) &&
+		sameIDs(outgoing, conf.GetVotersOutgoing()) && sameIDs(leaving, conf.GetLearnersNext())
 }
 
 func sameIDs(a, b []uint64) bool {
