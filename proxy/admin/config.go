@@ -71,6 +71,7 @@ type Router interface {
 	Confirm(ctx context.Context, permit uint64) (revision int64, err error)
 	Do(context.Context, *mvcc.Request) (*mvcc.Result, error)
 	HalfKey(ctx context.Context, permit, rangeID uint64) ([]byte, error)
+	HalfKeyIn(ctx context.Context, permit uint64, span rangepb.Span) ([]byte, error)
 	Split(ctx context.Context, permit uint64, key []byte) (left, right *rangepb.RangeDescriptor, err error)
 }
 

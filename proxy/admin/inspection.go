@@ -19,6 +19,9 @@ type inspectService struct {
 	history   *usage.Cluster
 	policy    Policy
 	tenants   tenantDescriber
+	router    directorySource
+	cluster   loadSource
+	members   memberList
 }
 
 // Usage returns the keys and bytes under a prefix, and the quotas and tenants that overlap it.
@@ -38,7 +41,7 @@ func (s *inspectService) Usage(ctx context.Context, r *adminpb.UsageRequest) (*a
 	return resp, err
 }
 
-// Top returns the busiest prefixes, keys and clients.
+// Top returns the busiest prefixes, keys and clients. Only root is told the ranges of the first two.
 func (s *inspectService) Top(ctx context.Context, r *adminpb.TopRequest) (*adminpb.TopResponse, error) {
 	hideKeys, err := checkViewer(ctx, s.access)
 	if err != nil {
@@ -47,11 +50,20 @@ func (s *inspectService) Top(ctx context.Context, r *adminpb.TopRequest) (*admin
 	if hideKeys && len(r.Prefix) > 0 { // Its traffic would confirm a guess.
 		return nil, rpctypes.ErrGRPCPermissionDenied
 	}
+	asking, cancel := context.WithTimeout(ctx, answerTimeout)
+	defer cancel()
+	leaders := make(chan map[uint64]uint64, 1)
+	go func() { leaders <- rangeLeaders(askLoads(asking, s.cluster)) }()
 	resp, err := s.inspector.Top(ctx, r)
-	if err == nil && hideKeys {
-		hideTopKeys(resp)
+	if err != nil {
+		return nil, err
 	}
-	return resp, err
+	if hideKeys {
+		hideTopKeys(resp)
+	} else if d := s.router.Directory(); d != nil {
+		locateTop(resp, d.All(), <-leaders, s.members.List())
+	}
+	return resp, nil
 }
 
 // HeatMap returns the traffic by key span and time.

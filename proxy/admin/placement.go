@@ -16,12 +16,14 @@ type placementService struct {
 	access  Access
 	planner *plannerClient
 	members memberList
+	version ClusterVersion
 }
 
 // MoveRange moves one replica of a range to another node.
 func (s *placementService) MoveRange(ctx context.Context, r *adminpb.MoveRangeRequest) (*adminpb.JobProgress, error) {
 	return s.planner.progress(ctx, &placementpb.PlacementRequest{
 		Action: placementpb.PlacementRequest_ACTION_MOVE, RangeId: r.RangeId, NodeId: r.FromNodeId, TargetNodeId: r.ToNodeId, Poll: r.Poll,
+		Accepted: acceptedRisks(r),
 	})
 }
 
@@ -38,9 +40,17 @@ func (s *placementService) MergeRange(ctx context.Context, r *adminpb.MergeRange
 	})
 }
 
-// DrainNode moves all replicas of ranges off a node.
+// DrainNode moves all replicas of ranges off a node, or previews that.
 func (s *placementService) DrainNode(ctx context.Context, r *adminpb.DrainNodeRequest) (*adminpb.JobProgress, error) {
-	return s.planner.progress(ctx, &placementpb.PlacementRequest{Action: placementpb.PlacementRequest_ACTION_DRAIN, NodeId: r.NodeId, Poll: r.Poll})
+	if err := s.access.CheckRoot(ctx); err != nil {
+		return nil, err
+	}
+	if err := checkRulesVersion(s.version, "the dry run of a drain"); err != nil && r.DryRun {
+		return nil, err
+	}
+	return s.planner.progress(ctx, &placementpb.PlacementRequest{
+		Action: placementpb.PlacementRequest_ACTION_DRAIN, NodeId: r.NodeId, Poll: r.Poll, DryRun: r.DryRun, Accepted: acceptedRisks(r),
+	})
 }
 
 // Rebalance runs the planner until it has nothing to do.
@@ -77,6 +87,7 @@ func plannerJob(j *placementpb.PlacementJob) *adminpb.PlannerJob {
 	job := &adminpb.PlannerJob{
 		Id: j.GetId(), Kind: adminpb.EnumWord(j.GetKind(), "KIND_"), RangeId: j.GetRangeId(), NodeId: j.GetNodeId(), TargetNodeId: j.GetTargetNodeId(),
 		RemainingBytes: j.GetRemainingBytes(), RemainingRanges: j.GetRemainingRanges(), Blocked: j.GetBlocked(),
+		Detail: j.GetDetail(), TotalBytes: j.GetTotalBytes(),
 	}
 	if j.GetReason() != rangepb.MoveReason_MOVE_REASON_UNSPECIFIED {
 		job.Reason = adminpb.EnumWord(j.GetReason(), "MOVE_REASON_")

@@ -92,6 +92,23 @@ func (p *plannerClient) progress(ctx context.Context, r *placementpb.PlacementRe
 	return nil, status.Errorf(codes.Internal, "hawser: unexpected answer from the planner: %s", result.Outcome)
 }
 
+// explain returns why the planner moves, splits or merges a range, or why not, for a caller who is already
+// authorized. It returns nil if the planner does not say so in half of the caller's time.
+func (p *plannerClient) explain(ctx context.Context, rangeID uint64) []string {
+	ctx, cancel := halfDeadline(ctx, answerTimeout)
+	defer cancel()
+	result, _ := p.send(ctx, &placementpb.PlacementRequest{Action: placementpb.PlacementRequest_ACTION_EXPLAIN, RangeId: rangeID, Permit: placementpb.Unchecked})
+	return result.GetExplanations()
+}
+
+// checkRulesVersion refuses what a member of an earlier release would ignore or misread.
+func checkRulesVersion(version ClusterVersion, what string) error {
+	if version.Current() >= placementpb.RulesVersion {
+		return nil
+	}
+	return status.Errorf(codes.FailedPrecondition, "hawser: %s needs cluster version %d; run `hawser upgrade finish`", what, placementpb.RulesVersion)
+}
+
 // changePolicy changes a quota or a limit for root.
 func (p *plannerClient) changePolicy(ctx context.Context, c *placementpb.PolicyChange) error {
 	_, err := p.ask(ctx, &placementpb.PlacementRequest{Action: placementpb.PlacementRequest_ACTION_SET_POLICY, Policy: c})

@@ -3,7 +3,9 @@ package admin
 import (
 	"context"
 	"errors"
+	"sync"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -18,7 +20,7 @@ import (
 // ranges, which must fit into a message. A prefix splits as well as a long key.
 const MaxBoundaryBytes = 4 << 10
 
-// rangeService lists, describes and splits ranges, and transfers their leadership.
+// rangeService lists, describes, splits and scatters ranges, and transfers their leadership.
 type rangeService struct {
 	memberID uint64
 	access   Access
@@ -26,12 +28,15 @@ type rangeService struct {
 	cluster  rangeNodes
 	members  memberList
 	replicas Replicas
+	planner  *plannerClient
+	version  ClusterVersion
 }
 
 // rangeRouter is the part of Router that finds and splits ranges.
 type rangeRouter interface {
 	confirmedDirectory
 	HalfKey(ctx context.Context, permit, rangeID uint64) ([]byte, error)
+	HalfKeyIn(ctx context.Context, permit uint64, span rangepb.Span) ([]byte, error)
 	Split(ctx context.Context, permit uint64, key []byte) (left, right *rangepb.RangeDescriptor, err error)
 }
 
@@ -42,21 +47,51 @@ type rangeNodes interface {
 	TransferLeader(ctx context.Context, rangeID, node uint64) error
 }
 
-// info describes a range, with the figures of its replica on this node if it has one.
-func (s *rangeService) info(d *rangepb.RangeDescriptor) *adminpb.RangeInfo {
-	info := &adminpb.RangeInfo{Desc: d}
-	if d.ReplicaOn(s.memberID) != nil {
-		s.replicas.Info(d.RangeId, info)
-		info.FiguresNodeId = s.memberID
+// infos describes some ranges, with their rules, their leaders and the figures of one replica each.
+func (s *rangeService) infos(ctx context.Context, ranges []*rangepb.RangeDescriptor) (infos []*adminpb.RangeInfo) {
+	loads := askLoads(ctx, s.cluster)
+	leaders, rules := rangeLeaders(loads), s.members.List().Rules()
+	for _, d := range ranges {
+		info := &adminpb.RangeInfo{Desc: d, LeaderNodeId: leaders[d.RangeId], Rule: rules.For(d.Start).Name}
+		if d.ReplicaOn(s.memberID) != nil {
+			s.replicas.Info(d.RangeId, info)
+			info.FiguresNodeId = s.memberID
+		}
+		infos = append(infos, info)
 	}
-	return info
+	s.addRemoteFigures(ctx, infos, loads)
+	return infos
 }
 
-// ListRanges returns the directory in key order, with the leaders and figures of the ranges.
-func (s *rangeService) ListRanges(ctx context.Context, _ *adminpb.ListRangesRequest) (*adminpb.ListRangesResponse, error) {
+// infosWithRates is infos with the planner's rates, if it answers in time.
+func (s *rangeService) infosWithRates(ctx context.Context, ranges []*rangepb.RangeDescriptor) []*adminpb.RangeInfo {
+	asking, cancel := halfDeadline(ctx, answerTimeout)
+	defer cancel()
+	var planner *placementpb.PlacementStatus
+	var call sync.WaitGroup
+	call.Go(func() { planner, _ = s.planner.read(asking, true) }) // What fails stays unknown.
+	infos := s.infos(ctx, ranges)
+	call.Wait()
+	stats := make(map[uint64]*placementpb.RangeStats, len(planner.GetRanges()))
+	for _, st := range planner.GetRanges() {
+		stats[st.RangeId] = st
+	}
+	for _, info := range infos {
+		if st := stats[info.Desc.RangeId]; st != nil {
+			info.ReadsPerSecond, info.WritesPerSecond = &st.ReadsPerSecond, &st.WritesPerSecond
+		}
+	}
+	return infos
+}
+
+// ListRanges returns the ranges of a span in key order, with their leaders and figures.
+func (s *rangeService) ListRanges(ctx context.Context, r *adminpb.ListRangesRequest) (*adminpb.ListRangesResponse, error) {
 	hideKeys, err := checkViewer(ctx, s.access)
 	if err != nil {
 		return nil, err
+	}
+	if hideKeys && len(r.Start)+len(r.End) > 0 { // A few guesses would find each boundary.
+		return nil, rpctypes.ErrGRPCPermissionDenied
 	}
 	rev, err := s.router.Confirm(ctx, placementpb.Unchecked)
 	if err != nil {
@@ -67,14 +102,7 @@ func (s *rangeService) ListRanges(ctx context.Context, _ *adminpb.ListRangesRequ
 		return nil, err
 	}
 	resp := &adminpb.ListRangesResponse{Revision: rev, Nodes: nodeNames(s.members.List())}
-	loads := askLoads(ctx, s.cluster)
-	leaders := rangeLeaders(loads)
-	for _, r := range d.All() {
-		info := s.info(r)
-		info.LeaderNodeId = leaders[r.RangeId]
-		resp.Ranges = append(resp.Ranges, info)
-	}
-	s.addRemoteFigures(ctx, resp.Ranges, loads)
+	resp.Ranges = s.infosWithRates(ctx, d.Over(rangepb.Span{Start: r.Start, End: r.End}))
 	if hideKeys {
 		for _, r := range resp.Ranges {
 			r.Desc = withoutBounds(r.Desc)
@@ -87,7 +115,7 @@ func unknownRange(id uint64) error {
 	return status.Errorf(codes.NotFound, "hawser: there is no range %d", id)
 }
 
-// DescribeRange returns one range.
+// DescribeRange returns one range, and what the planner does with it if that answers in time.
 func (s *rangeService) DescribeRange(ctx context.Context, r *adminpb.DescribeRangeRequest) (*adminpb.DescribeRangeResponse, error) {
 	hideKeys, err := checkViewer(ctx, s.access)
 	if err != nil {
@@ -101,23 +129,30 @@ func (s *rangeService) DescribeRange(ctx context.Context, r *adminpb.DescribeRan
 	if desc == nil {
 		return nil, unknownRange(r.RangeId)
 	}
-	resp := &adminpb.DescribeRangeResponse{Range: s.info(desc), Raft: s.replicas.Raft(ctx, r.RangeId)}
+	resp := &adminpb.DescribeRangeResponse{Raft: s.replicas.Raft(ctx, r.RangeId)}
 	if len(desc.End) > 0 {
 		resp.RightRangeId = d.Lookup(desc.End).GetRangeId()
 	}
-	if !desc.HasVoterOn(s.memberID) {
-		s.addRemoteFigures(ctx, []*adminpb.RangeInfo{resp.Range}, askLoads(ctx, s.cluster))
-	}
+	// The range is described without a quorum too, and while a node hangs.
+	asking, cancel := context.WithTimeout(ctx, answerTimeout)
+	defer cancel()
+	var call sync.WaitGroup
+	call.Go(func() { resp.Explanations = s.planner.explain(asking, r.RangeId) })
+	resp.Range = s.infosWithRates(asking, []*rangepb.RangeDescriptor{desc})[0]
+	call.Wait()
 	if hideKeys {
 		resp.Range.Desc = withoutBounds(desc)
 	}
 	return resp, nil
 }
 
-// SplitRange splits at a key, or halves a range by size.
+// SplitRange splits at a key, or halves a range by size or by load.
 func (s *rangeService) SplitRange(ctx context.Context, r *adminpb.SplitRangeRequest) (*adminpb.SplitRangeResponse, error) {
 	if err := s.access.CheckRoot(ctx); err != nil {
 		return nil, err
+	}
+	if r.ByLoad {
+		return s.splitByLoad(ctx, r.GetRangeId())
 	}
 	key := r.GetKey()
 	if at, halves := r.At.(*adminpb.SplitRangeRequest_RangeId); halves {
@@ -141,11 +176,7 @@ func (s *rangeService) SplitRange(ctx context.Context, r *adminpb.SplitRangeRequ
 	case len(key) > MaxBoundaryBytes:
 		return nil, status.Errorf(codes.InvalidArgument, "hawser: the key to split at has %d bytes, and a range begins with at most %d", len(key), MaxBoundaryBytes)
 	}
-	var left, right *rangepb.RangeDescriptor
-	err := s.access.AsRoot(ctx, func(permit uint64) (err error) {
-		left, right, err = s.router.Split(ctx, permit, key)
-		return err
-	})
+	left, right, err := s.split(ctx, key)
 	if errors.Is(err, router.ErrBoundaryExists) {
 		return nil, status.Errorf(codes.AlreadyExists, "hawser: %s is the first key of a range already", adminpb.KeyText(key))
 	}
@@ -153,6 +184,15 @@ func (s *rangeService) SplitRange(ctx context.Context, r *adminpb.SplitRangeRequ
 		return nil, s.access.Status(err)
 	}
 	return &adminpb.SplitRangeResponse{Left: left, Right: right}, nil
+}
+
+// split splits at a key for root. Its error is the router's.
+func (s *rangeService) split(ctx context.Context, key []byte) (left, right *rangepb.RangeDescriptor, err error) {
+	err = s.access.AsRoot(ctx, func(permit uint64) (err error) {
+		left, right, err = s.router.Split(ctx, permit, key)
+		return err
+	})
+	return left, right, err
 }
 
 // TransferLeader has a node lead a range.

@@ -56,6 +56,7 @@ func New(c Config) *Service {
 	return &Service{
 		rangeService: &rangeService{
 			memberID: c.MemberID, access: c.Access, router: c.Router, cluster: c.Cluster, members: c.Members, replicas: c.Replicas,
+			planner: planner, version: c.ClusterVersion,
 		},
 		checkService: &checkService{
 			access: c.Access, router: c.Router, cluster: c.Cluster, members: c.Members, requestTimeout: c.RequestTimeout, draining: c.Draining,
@@ -69,15 +70,18 @@ func New(c Config) *Service {
 		diagnoseService: &diagnoseService{access: c.Access, cluster: c.Cluster, members: c.Members, draining: c.Draining},
 		upgradeService:  &upgradeService{access: c.Access, version: c.ClusterVersion, cluster: c.Cluster, members: c.Members},
 
-		placementService: &placementService{access: c.Access, planner: planner, members: c.Members},
+		placementService: &placementService{access: c.Access, planner: planner, members: c.Members, version: c.ClusterVersion},
 		ruleService:      &ruleService{access: c.Access, planner: planner, members: c.Members},
 		settingsService:  &settingsService{access: c.Access, planner: planner, members: c.Members, router: c.Router, requestTimeout: c.RequestTimeout},
 		jobService:       &jobService{access: c.Access, planner: planner, members: c.Members, refusal: c.Refusal, requestTimeout: c.RequestTimeout},
 		policyService:    &policyService{access: c.Access, planner: planner, policy: c.Policy, router: c.Router},
 
-		statusService:  &statusService{access: c.Access, surveyor: survey, inspector: c.Inspector, history: c.History},
-		statusMetrics:  &statusMetrics{memberID: c.MemberID, leader: c.Leader, surveyor: survey},
-		inspectService: &inspectService{access: c.Access, inspector: c.Inspector, history: c.History, policy: c.Policy, tenants: c.Tenants},
+		statusService: &statusService{access: c.Access, surveyor: survey, inspector: c.Inspector, history: c.History},
+		statusMetrics: &statusMetrics{memberID: c.MemberID, leader: c.Leader, surveyor: survey},
+		inspectService: &inspectService{
+			access: c.Access, inspector: c.Inspector, history: c.History, policy: c.Policy, tenants: c.Tenants,
+			router: c.Router, cluster: c.Cluster, members: c.Members,
+		},
 
 		tenantService: &tenantService{
 			access: c.Access, router: c.Router, tenants: c.Tenants, history: c.History, data: data,

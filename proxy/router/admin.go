@@ -119,10 +119,18 @@ func (r *Router) HalfKey(ctx context.Context, permit, rangeID uint64) ([]byte, e
 	if d == nil {
 		return nil, fmt.Errorf("%w: %d", ErrUnknownRange, rangeID)
 	}
-	whole := d.Span()
+	half, err := r.HalfKeyIn(ctx, permit, d.Span())
+	if err == nil && half == nil {
+		return nil, fmt.Errorf("%w: %d", ErrTooFewKeys, rangeID)
+	}
+	return half, err
+}
+
+// HalfKeyIn is HalfKey for a span within one range. It returns nil if fewer than two keys live there.
+func (r *Router) HalfKeyIn(ctx context.Context, permit uint64, span rangepb.Span) ([]byte, error) {
 	var half []byte
 	err := r.readAt(ctx, readPlan{
-		spans: []mvcc.Access{{Start: whole.Start, End: whole.End}}, permit: permit, noView: true,
+		spans: []mvcc.Access{{Start: span.Start, End: span.End}}, permit: permit, noView: true,
 		eval: func(_ Point, _ mvcc.OpenView, pieces []rangepb.Piece) (err error) {
 			// If the range was split meanwhile, the first piece is what is left of it.
 			half, err = r.cfg.Ranges.HalfKey(pieces[0])
@@ -131,9 +139,6 @@ func (r *Router) HalfKey(ctx context.Context, permit, rangeID uint64) ([]byte, e
 	})
 	if err != nil {
 		return nil, err
-	}
-	if half == nil {
-		return nil, fmt.Errorf("%w: %d", ErrTooFewKeys, rangeID)
 	}
 	return half, nil
 }

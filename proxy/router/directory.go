@@ -155,6 +155,14 @@ func (d *Directory) over(s rangepb.Span) iter.Seq2[*rangepb.RangeDescriptor, ran
 	}
 }
 
+// Over returns the ranges that a span touches, in key order.
+func (d *Directory) Over(s rangepb.Span) (ranges []*rangepb.RangeDescriptor) {
+	for r := range d.over(s) {
+		ranges = append(ranges, r)
+	}
+	return ranges
+}
+
 // ByID returns the range with the id, or nil.
 func (d *Directory) ByID(id uint64) *rangepb.RangeDescriptor {
 	e, _ := d.byID.Get(entry[uint64]{key: id})
