@@ -16,11 +16,11 @@ import (
 const (
 	// peerCallTimeout bounds the calls of a check that read no data.
 	peerCallTimeout = 10 * time.Second
-	// hashTimeout allows for a paced scan of a range that was never split. A node that stops
+	// partTimeout allows for the paced scan of a part, as the scrub makes it. A node that stops
 	// answering pings fails the call earlier.
-	hashTimeout = time.Hour
-	// sharedTimeout allows for a pass over the whole revision index of a large node as well.
-	sharedTimeout = 24 * time.Hour
+	partTimeout = time.Hour
+	// rangeTimeout allows for a range that has all data of a large node, and for a pass over its revision index.
+	rangeTimeout = 7 * 24 * time.Hour
 	// compactionHashTimeout bounds the wait for other members' hashes of a compaction.
 	compactionHashTimeout = 5 * time.Second
 	// rangeRetryPause is the first pause before a range is tried again. It doubles.
@@ -49,11 +49,11 @@ func (c *Checker) hashReplica(t *background.Task, node uint64, r *placementpb.Ha
 	if r.ClusterId = c.ClusterID; node == c.NodeID {
 		return c.Local.Hash(t, r)
 	}
-	resp, timeout := &placementpb.HashReplicaResponse{}, hashTimeout
+	resp, timeout := &placementpb.HashReplicaResponse{}, rangeTimeout
 	if r.Verdict != placementpb.HashReplicaRequest_VERDICT_UNSPECIFIED {
 		timeout = peerCallTimeout
-	} else if r.Shared {
-		timeout = sharedTimeout
+	} else if r.Background {
+		timeout = partTimeout
 	}
 	return resp, c.call(t, node, placementpb.Nodes_HashReplica_FullMethodName, r, resp, timeout)
 }

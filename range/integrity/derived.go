@@ -9,6 +9,7 @@ import (
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/background/pacing"
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/engine"
 )
@@ -20,9 +21,16 @@ const (
 	// begins at stepRetryPause and doubles.
 	maxStepRetries = 8
 	stepRetryPause = 10 * time.Millisecond
-	// maxCheckTime ends a check that follows ascending puts and never reaches the last.
-	maxCheckTime = 30 * time.Minute
+	// maxCheckTime ends a check that follows ascending puts and never reaches the last. It is allowed once
+	// more for each checkTimeBytes of a piece, in which a version counts versionCostBytes more than its size.
+	maxCheckTime                     = 30 * time.Minute
+	checkTimeBytes, versionCostBytes = 4 << 30, 256
 )
+
+// checkTimeOf returns how long the check of a piece may take, given what its hash has read.
+func checkTimeOf(hashed *placementpb.HashReplicaResponse) time.Duration {
+	return maxCheckTime * time.Duration(1+(hashed.Bytes+hashed.Versions*versionCostBytes)/checkTimeBytes)
+}
 
 func pauseOf(t *background.Task, p *pacing.Pacer) func() error {
 	return func() error {
@@ -32,8 +40,8 @@ func pauseOf(t *background.Task, p *pacing.Pacer) func() error {
 }
 
 // checkDerived has the store compare the derived state of a piece with the versions, and rebuild what differs. The
-// piece is of a local replica, which is complete at rev once it has resolved p.Resolve.
-func (m *Monitor) checkDerived(t *background.Task, p rangepb.Piece, rev int64, pace *pacing.Pacer) (found int, err error) {
+// piece is of a local replica, which is complete at rev once it has resolved p.Resolve. It gives up after maxTime.
+func (m *Monitor) checkDerived(t *background.Task, p rangepb.Piece, rev int64, pace *pacing.Pacer, maxTime time.Duration) (found int, err error) {
 	readers, began := m.cfg.Ranges.Readers, t.Now()
 	for from, retries := p.Start, 0; ; {
 		// The revision comes first: a split after it only makes the span smaller.
@@ -62,7 +70,7 @@ func (m *Monitor) checkDerived(t *background.Task, p rangepb.Piece, rev int64, p
 			return found, err
 		case next == nil:
 			return found, nil
-		case t.Now().Sub(began) > maxCheckTime:
+		case t.Now().Sub(began) > maxTime:
 			return found, errors.New("keys arrive faster than they are checked")
 		default:
 			from, retries = next, 0
@@ -113,7 +121,7 @@ func (m *Monitor) rebuildDistrusted(t *background.Task) {
 	for _, span := range spans {
 		for _, p := range dir.Pieces([]mvcc.Access{span}) {
 			// What fails, or has no replica here, stays distrusted and is tried again.
-			_, _ = m.checkDerived(t, p, 0, m.engine.Breaks())
+			_, _ = m.checkDerived(t, p, 0, m.engine.Breaks(), maxCheckTime)
 		}
 	}
 }

@@ -71,7 +71,7 @@ func (h *Hasher) scan(t *background.Task, r *placementpb.HashReplicaRequest, p r
 	if err != nil {
 		return nil, h.status(r.RangeId, err)
 	}
-	found, err := h.m.checkDerived(t, p, r.Revision, pace)
+	found, err := h.m.checkDerived(t, p, r.Revision, pace, checkTimeOf(resp))
 	if resp.Rebuilt = uint64(found); err == nil && r.Shared {
 		found, err = h.m.checkShared(t, pace)
 		resp.Rebuilt += uint64(found)
