@@ -135,6 +135,7 @@ func (c followCalls) cluster() preflight.Cluster {
 		AuthEnabled:      c.front.Auth.View().Enabled(),
 		AutoCompaction:   cfg.AutoCompactionWindow > 0 || cfg.AutoCompactionRevisions > 0,
 		ScheduledBackups: c.front.backupPolicy().URL != "", Policy: c.front.Policy.Current(), Revision: c.front.Router.LocalRevision(),
+		Rules: c.front.Members.List().Rules(),
 	}
 	if c.tokens.Portable() {
 		own.SampleToken, _ = c.tokens.Assign(sampleUser, 1) // There is none without a private key.

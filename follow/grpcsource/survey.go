@@ -157,7 +157,11 @@ func (s *survey) askPolicies(ctx context.Context) error {
 	quotas, quotasErr := adminpb.NewQuotasClient(s.conn).ListQuotas(ctx, &adminpb.ListQuotasRequest{})
 	limits, limitsErr := adminpb.NewQuotasClient(s.conn).ListLimits(ctx, &adminpb.ListLimitsRequest{})
 	s.facts.ScheduledBackups, s.facts.Quotas, s.facts.Limits = settings.GetSettings().GetBackupUrl() != "", quotas.GetQuotas(), limits.GetLimits()
-	return cmp.Or(settingsErr, quotasErr, limitsErr)
+	rules, rulesErr := adminpb.NewAdminClient(s.conn).ListRules(ctx, &adminpb.ListRulesRequest{})
+	if s.facts.Rules = rules.GetRules(); status.Code(rulesErr) == codes.Unimplemented { // Release 0.9.0 has none.
+		rulesErr = nil
+	}
+	return cmp.Or(settingsErr, quotasErr, limitsErr, rulesErr)
 }
 
 // askTxnOps sends a transaction that only compares, and is one too long for the follower.

@@ -58,7 +58,12 @@ func (r *report) checkPolicies() {
 	case !r.Source.Hawser:
 		r.add(note, "backups", "this cluster has no scheduled backups, and jobs that back up etcd get no new data after the promotion", backupRemedy)
 	}
-	var prefixes, users []string
+	var prefixes, users, rules []string
+	for _, theirs := range r.Source.Rules { // Only names are compared, because each site has labels of its own.
+		if name := theirs.GetRule().GetName(); r.Cluster.Rules.Named(name) == nil {
+			rules = append(rules, fmt.Sprintf("%.100q", name))
+		}
+	}
 	for _, theirs := range r.Source.Quotas {
 		if !slices.ContainsFunc(r.Cluster.Policy.GetQuotas(), func(q *placementpb.PrefixQuota) bool {
 			return bytes.Equal(q.Prefix, theirs.Prefix) && q.GetBytes() == theirs.Bytes && q.GetKeys() == theirs.Keys
@@ -79,5 +84,8 @@ func (r *report) checkPolicies() {
 	}
 	if len(users) > 0 {
 		r.add(warning, "limits", "the source's limits for these users are missing or different here: "+risk.Few(users, shownNames), `Copy them with "hawser limit set".`)
+	}
+	if len(rules) > 0 {
+		r.add(warning, "rules", "these placement rules of the source are missing here: "+risk.Few(rules, shownNames), `Set them with "hawser rule set".`)
 	}
 }

@@ -44,6 +44,7 @@ type Cluster struct {
 	AutoCompaction   bool
 	ScheduledBackups bool
 	Policy           *placementpb.Policy
+	Rules            *placementpb.Rules
 }
 
 // Source is what a survey has found.
@@ -75,6 +76,7 @@ type Source struct {
 	ScheduledBackups bool
 	Quotas           []*adminpb.Quota
 	Limits           []*adminpb.Limit
+	Rules            []*adminpb.RuleStatus
 	// Unchecked has the errors of the questions that got no answer.
 	Unchecked []error
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
@@ -20,6 +21,13 @@ func TestFindings(t *testing.T) {
 		"compacted by a client":   {func(f *Facts) { f.Source.Compacted, f.Source.Endpoints[0].Metrics.Compactions = true, 1 }, nil},
 		"compacted on both sides": {func(f *Facts) { f.Source.Compacted, f.Cluster.AutoCompaction = true, true }, nil},
 		"more data than quota":    {func(f *Facts) { f.Source.UsedBytes, f.Cluster.QuotaBytes = 2, 1 }, []string{"backend-quota"}},
+		"a rule that is missing": {func(f *Facts) {
+			f.Source.Rules = []*adminpb.RuleStatus{{Rule: &adminpb.PlacementRule{Name: "events"}}}
+		}, []string{"rules"}},
+		"the same rules": {func(f *Facts) {
+			f.Source.Rules = []*adminpb.RuleStatus{{Rule: &adminpb.PlacementRule{Name: "default"}}, {Rule: &adminpb.PlacementRule{Name: "events"}}}
+			f.Cluster.Rules = &placementpb.Rules{Rules: []*placementpb.Rule{{Name: "events", Prefix: []byte("e")}}}
+		}, nil},
 		"one member twice": {func(f *Facts) {
 			f.Source.Members, f.Source.Endpoints = 2, slices.Repeat(f.Source.Endpoints, 2)
 		}, []string{"members-missing"}},
