@@ -25,12 +25,16 @@ func decodeAuth(saved archive.State) (*auth.State, *placementpb.Configuration, e
 	if err := meta.CheckPolicy(all.Configuration.GetPolicy(), state); err != nil {
 		return nil, nil, fmt.Errorf("%w: its quotas or limits are invalid: %w", archive.ErrDamaged, err)
 	}
+	if err := checkPlacement(all.Configuration); err != nil {
+		return nil, nil, fmt.Errorf("%w: its placement rules or range boundaries are invalid: %w", archive.ErrDamaged, err)
+	}
 	return state, all.Configuration, nil
 }
 
-// NewConfiguration returns a cluster's configuration as a backup keeps it: nil if nothing is set.
-func NewConfiguration(members *placementpb.NodeList, policy *placementpb.Policy) *placementpb.Configuration {
-	c := &placementpb.Configuration{}
+// NewConfiguration returns a cluster's configuration as a backup keeps it: nil if nothing is set. boundaries
+// are those of ManualBoundaries.
+func NewConfiguration(members *placementpb.NodeList, policy *placementpb.Policy, boundaries [][]byte) *placementpb.Configuration {
+	c := &placementpb.Configuration{Boundaries: boundaries}
 	if settings := members.GetHeader().GetSettings(); proto.Size(settings) > 0 {
 		c.Settings = settings
 	}

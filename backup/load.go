@@ -26,13 +26,13 @@ const (
 	tableSyncBytes = 2 << 20
 )
 
-// Load cuts the versions into ranges and ingests them into a new engine, with their events, lease
+// Load cuts the versions into ranges, by size and at the kept boundaries, and ingests them into a new engine, with their events, lease
 // index and key counts. It builds tables in the engine's directory on fs. A member without replicas passes
 // a nil store and only learns the ranges. After an error the engine must be discarded.
 func (r *Restore) Load(ctx context.Context, fs vfs.FS, e *engine.Engine, store *mvcc.Store) (err error) {
 	l := &loader{
 		Restore: r, engine: e, store: store, retention: mvcc.Retention{Revision: r.Meta.Revision, Compacted: r.Meta.Compacted},
-		leases: make(map[int64]*meta.RestoredLease, len(r.Meta.Leases)),
+		leases: make(map[int64]*meta.RestoredLease, len(r.Meta.Leases)), kept: r.keptBoundaries(),
 	}
 	for i := range r.Meta.Leases {
 		l.leases[r.Meta.Leases[i].ID] = &r.Meta.Leases[i]
@@ -58,6 +58,7 @@ func (r *Restore) Load(ctx context.Context, fs vfs.FS, e *engine.Engine, store *
 	if err != nil {
 		return err
 	}
+	r.Boundaries = append(r.Boundaries, l.kept...)
 	if err := errors.Join(l.checkFollows(nil), l.endRange(nil), r.versions.Close()); err != nil || store == nil {
 		return err
 	}
@@ -78,8 +79,12 @@ type loader struct {
 
 	// current is the row being added, and newer the row before it.
 	current, newer mvcc.Version
-	rangeStart     []byte
-	rangeBytes     int64
+	// rangeStart is the last boundary that the size has called for, and rangeBytes the size since. Only
+	// those boundaries end an ingest, so the number of kept ones costs nothing.
+	rangeStart []byte
+	rangeBytes int64
+	// kept are the boundaries of operators and rules that are above the current key.
+	kept [][]byte
 
 	engine *engine.Engine
 	// store and derived are nil on a member without replicas.
@@ -197,14 +202,21 @@ func (l *loader) checkFollows(older *mvcc.Version) error {
 		"or restore without history by adding --bump-revision and --mark-compacted", etcdfile.ErrDamaged, v.Key, v.Revision)
 }
 
-// beginKey takes the newest version of a key.
+// beginKey takes the newest version of a key, and adds the boundaries up to it.
 func (l *loader) beginKey(v *mvcc.Version) error {
+	isBoundary := false
+	for ; len(l.kept) > 0 && bytes.Compare(l.kept[0], v.Key) <= 0; l.kept = l.kept[1:] {
+		l.Boundaries, isBoundary = append(l.Boundaries, l.kept[0]), bytes.Equal(l.kept[0], v.Key)
+	}
 	if l.rangeBytes >= l.opts.RangeBytes {
 		boundary := bytes.Clone(v.Key)
 		if err := l.endRange(boundary); err != nil {
 			return err
 		}
-		l.Boundaries, l.rangeStart, l.rangeBytes = append(l.Boundaries, boundary), boundary, 0
+		if !isBoundary {
+			l.Boundaries = append(l.Boundaries, boundary)
+		}
+		l.rangeStart, l.rangeBytes = boundary, 0
 	}
 	if !v.Tombstone {
 		l.Keys++

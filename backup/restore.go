@@ -219,6 +219,10 @@ func (r *Restore) fingerprint() error {
 	if r.Meta.BumpPending {
 		state = append(state, "bump pending"...)
 	}
+	// Release 0.9.0 hashes rules and boundaries as unknown fields, but makes other ranges.
+	if len(r.keptBoundaries()) > 0 {
+		state = append(state, "boundaries kept"...)
+	}
 	r.Fingerprint = sha256.Sum256(state)
 	return nil
 }

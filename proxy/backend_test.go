@@ -413,6 +413,12 @@ func newClient(t testing.TB, addr string) *clientv3.Client {
 	return c
 }
 
+// Placement changes nothing, and knows of no pins.
+func (b *backend) Placement(_ *placementpb.PlacementRequest, done func(*placementpb.PlacementResult, error)) func() {
+	done(&placementpb.PlacementResult{}, nil)
+	return func() {}
+}
+
 // ChangeAuth has authentication off, and changes nothing.
 func (b *backend) ChangeAuth(_ string, _ *placementpb.AuthChange, done func(*placementpb.AuthResult, error)) func() {
 	b.mu.Lock()

@@ -55,7 +55,7 @@ func (m Founder) writeRestored(e *engine.Engine, r *backup.Restore) error {
 	f := m.founding()
 	first := f.FirstRanges(e.Identity.ClusterID, r.Boundaries)
 	for _, d := range first.Ranges[1:] {
-		d.AutomaticStart = true
+		d.AutomaticStart = !r.IsManual(d.Start)
 	}
 	return m.write(e, first, r.Meta.Revision, func(b *pebble.Batch) error {
 		return errors.Join(raftlog.Bootstrap(e.DB, b, durable.MetaGroupID, f.MetaReplicas(), nil), meta.StageRestored(b, first, &r.Meta))

@@ -15,6 +15,7 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
 // Auth reads users and roles, on a node or a standalone proxy.
@@ -41,18 +42,31 @@ func (a Auth) current(ctx context.Context) (*auth.State, error) {
 	}
 }
 
+// Configured reads the configuration of a cluster. All but Pinned return the server's copies.
+type Configured struct {
+	Members func() *placementpb.NodeList
+	Policy  func() *placementpb.Policy
+	// Ranges are in key order. Pinned asks the sequencer which of them have a pinned start.
+	Ranges func() []*rangepb.RangeDescriptor
+	Pinned func(context.Context) ([]uint64, error)
+}
+
 // Snapshot returns users, roles and the configuration, with every change acknowledged before the
-// call: the cuts that show those precede the sequencer's answer. members and policies return the server's copies.
-func (a Auth) Snapshot(ctx context.Context, members func() *placementpb.NodeList, policies func() *placementpb.Policy) (*placementpb.AuthSnapshot, error) {
+// call: the cuts that show those precede the sequencer's answer.
+func (a Auth) Snapshot(ctx context.Context, c Configured) (*placementpb.AuthSnapshot, error) {
+	pinned, err := c.Pinned(ctx)
+	if err != nil {
+		return nil, err
+	}
 	state, err := a.current(ctx)
 	if err != nil {
 		return nil, err
 	}
 	// The copies are read one after the other, so a limit may be of a user that the state lacks.
-	policy := policies()
+	policy := c.Policy()
 	limits := slices.DeleteFunc(slices.Clone(policy.GetLimits()), func(l *placementpb.UserLimit) bool { return state.User(l.User) == nil })
 	all := state.Snapshot()
-	all.Configuration = backup.NewConfiguration(members(), &placementpb.Policy{Quotas: policy.GetQuotas(), Limits: limits})
+	all.Configuration = backup.NewConfiguration(c.Members(), &placementpb.Policy{Quotas: policy.GetQuotas(), Limits: limits}, backup.ManualBoundaries(c.Ranges(), pinned))
 	return all, nil
 }
 

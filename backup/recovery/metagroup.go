@@ -7,10 +7,12 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/raftlog"
 )
 
@@ -156,4 +158,17 @@ func stepsIn(txns ...*placementpb.Transaction) (steps []rangeStep) {
 		}
 	}
 	return steps
+}
+
+// manualBoundaries returns the keys at which operators have split ranges.
+func (g *metaGroup) manualBoundaries() [][]byte {
+	var ranges []*rangepb.RangeDescriptor
+	var pinned []uint64
+	for _, r := range g.state.Ranges() {
+		ranges = append(ranges, r.Desc)
+		if r.StartPinned {
+			pinned = append(pinned, r.Desc.RangeId)
+		}
+	}
+	return backup.ManualBoundaries(ranges, pinned)
 }

@@ -256,7 +256,7 @@ func (p *Plan) State(ctx context.Context) (*backup.Source, error) {
 	}
 	s := &backup.Source{
 		Revision: revision, Compacted: revision, Leases: p.ttls, LeaseTenants: p.leaseTenants, Bytes: p.Bytes, Close: func() error { return nil },
-		Auth: e.meta.state.Auth(), Configuration: backup.NewConfiguration(e.meta.state.Members(), e.meta.state.Policy()),
+		Auth: e.meta.state.Auth(), Configuration: backup.NewConfiguration(e.meta.state.Members(), e.meta.state.Policy(), e.meta.manualBoundaries()),
 		Dates: e.meta.state.Times, Dangling: p.dangling,
 	}
 	s.Each = func(visit func(*mvcc.Version) error) error {

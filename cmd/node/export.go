@@ -30,16 +30,19 @@ func newSaver(c *Core) *export.Saver {
 			lease, err := c.Router.GetLease(ctx, 0, id, false)
 			return lease.Granted, err
 		}},
-		Ranges: func() []*rangepb.RangeDescriptor {
-			if dir := c.Router.Directory(); dir != nil {
-				return dir.All()
-			}
-			return nil
-		},
+		Ranges: c.knownRanges,
 		Unreachable: func(node uint64) bool {
 			return !c.peers.Linked(node) || c.Keyspace.Ranges.Silent(node)
 		},
 	}
+}
+
+// knownRanges returns the ranges in key order, or nil before the first cut.
+func (f *Frontend) knownRanges() []*rangepb.RangeDescriptor {
+	if dir := f.Router.Directory(); dir != nil {
+		return dir.All()
+	}
+	return nil
 }
 
 // pinSnapshot pins each key's history above its floor. etcd knows one compacted revision, which must be the highest (R17).
@@ -77,7 +80,7 @@ func (f *Frontend) BackupSource() backupsource.Source {
 	return backupsource.Source{
 		Keyspace: f.Keyspace, LocalPin: f.local.pin, Floors: f.floorsAt, Holds: f.Holds,
 		Auth: func(ctx context.Context) (*placementpb.AuthSnapshot, error) {
-			return users.Snapshot(ctx, f.Members.List, f.Policy.Current)
+			return users.Snapshot(ctx, export.Configured{Members: f.Members.List, Policy: f.Policy.Current, Ranges: f.knownRanges, Pinned: f.Router.PinnedRanges})
 		},
 	}
 }

@@ -78,9 +78,12 @@ func (s *Sequencer) askedForPlacement(n *node, r *placementpb.PlacementRequest) 
 	reply := func(result *placementpb.PlacementResult) {
 		s.answerOperator(by, &placementpb.FromSequencer_Placement{Placement: result})
 	}
-	if r.Action == placementpb.PlacementRequest_ACTION_SET_POLICY {
+	switch r.Action {
+	case placementpb.PlacementRequest_ACTION_SET_POLICY:
 		reply(s.policy.asked(r))
-	} else {
+	case placementpb.PlacementRequest_ACTION_LIST_PINS:
+		reply(&placementpb.PlacementResult{Id: r.Id, PinnedRanges: s.directory.pinned()})
+	default:
 		s.control.Operator.Ask(r, by.waits, reply)
 	}
 }

@@ -90,6 +90,16 @@ func (d *directory) all(f func(*ledger)) {
 	})
 }
 
+// pinned returns the ids of the ranges whose start an operator has pinned.
+func (d *directory) pinned() (ids []uint64) {
+	d.all(func(x *ledger) {
+		if x.startPinned {
+			ids = append(ids, x.id)
+		}
+	})
+	return ids
+}
+
 // split cuts the range at a key inside it, in the state judged by, and returns
 // the right half, which is not active.
 func (d *directory) split(x *ledger, key []byte) (right *ledger) {

@@ -6948,7 +6948,9 @@ type PlacementResult struct {
 	// risks come with PLACEMENT_OUTCOME_RISKY, and with a dry run.
 	Risks []*Risk `protobuf:"bytes,11,rep,name=risks,proto3" json:"risks,omitempty"`
 	// explanations answer ACTION_EXPLAIN, in sentences.
-	Explanations  []string `protobuf:"bytes,12,rep,name=explanations,proto3" json:"explanations,omitempty"`
+	Explanations []string `protobuf:"bytes,12,rep,name=explanations,proto3" json:"explanations,omitempty"`
+	// pinned_ranges answer ACTION_LIST_PINS.
+	PinnedRanges  []uint64 `protobuf:"varint,31,rep,packed,name=pinned_ranges,json=pinnedRanges,proto3" json:"pinned_ranges,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7056,6 +7058,13 @@ func (x *PlacementResult) GetRisks() []*Risk {
 func (x *PlacementResult) GetExplanations() []string {
 	if x != nil {
 		return x.Explanations
+	}
+	return nil
+}
+
+func (x *PlacementResult) GetPinnedRanges() []uint64 {
+	if x != nil {
+		return x.PinnedRanges
 	}
 	return nil
 }
@@ -11121,7 +11130,7 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x06policy\x18\x02 \x01(\v2\x1a.hawser.placementpb.PolicyR\x06policy\x12\x1e\n" +
 	"\n" +
 	"boundaries\x18\x03 \x03(\fR\n" +
-	"boundaries\"\x88\x04\n" +
+	"boundaries\"\xad\x04\n" +
 	"\x0fPlacementResult\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x18\n" +
 	"\arefused\x18\x02 \x01(\bR\arefused\x129\n" +
@@ -11134,7 +11143,8 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\apreview\x18\n" +
 	" \x01(\v2\x1b.hawser.placementpb.PreviewR\apreview\x12.\n" +
 	"\x05risks\x18\v \x03(\v2\x18.hawser.placementpb.RiskR\x05risks\x12\"\n" +
-	"\fexplanations\x18\f \x03(\tR\fexplanationsJ\x04\b\x04\x10\x05\"\xb0\x03\n" +
+	"\fexplanations\x18\f \x03(\tR\fexplanations\x12#\n" +
+	"\rpinned_ranges\x18\x1f \x03(\x04R\fpinnedRangesJ\x04\b\x04\x10\x05\"\xb0\x03\n" +
 	"\rMemberRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12@\n" +
 	"\x06action\x18\x02 \x01(\x0e2(.hawser.placementpb.MemberRequest.ActionR\x06action\x12\x17\n" +

@@ -129,6 +129,8 @@ const (
 	PlacementRequest_ACTION_EXPLAIN PlacementRequest_Action = 13
 	// ACTION_SPLIT_BY_LOAD has range_id split where its load is halved.
 	PlacementRequest_ACTION_SPLIT_BY_LOAD PlacementRequest_Action = 14
+	// ACTION_LIST_PINS asks for the ranges whose start is pinned, which their descriptors do not show.
+	PlacementRequest_ACTION_LIST_PINS PlacementRequest_Action = 31
 	// ACTION_SET_POLICY changes a quota or limit.
 	PlacementRequest_ACTION_SET_POLICY PlacementRequest_Action = 30
 )
@@ -151,6 +153,7 @@ var (
 		12: "ACTION_SCATTER",
 		13: "ACTION_EXPLAIN",
 		14: "ACTION_SPLIT_BY_LOAD",
+		31: "ACTION_LIST_PINS",
 		30: "ACTION_SET_POLICY",
 	}
 	PlacementRequest_Action_value = map[string]int32{
@@ -169,6 +172,7 @@ var (
 		"ACTION_SCATTER":       12,
 		"ACTION_EXPLAIN":       13,
 		"ACTION_SPLIT_BY_LOAD": 14,
+		"ACTION_LIST_PINS":     31,
 		"ACTION_SET_POLICY":    30,
 	}
 )
@@ -1801,7 +1805,7 @@ const file_proto_placementpb_planning_proto_rawDesc = "" +
 	"left_share\x18\x05 \x01(\x02R\tleftShare\x12+\n" +
 	"\x11keep_transactions\x18\x06 \x01(\bR\x10keepTransactions\x12\x12\n" +
 	"\x04trim\x18\a \x01(\bR\x04trim\x12\x10\n" +
-	"\x03key\x18\b \x01(\fR\x03keyJ\x04\b\x04\x10\x05\"\x9b\b\n" +
+	"\x03key\x18\b \x01(\fR\x03keyJ\x04\b\x04\x10\x05\"\xb1\b\n" +
 	"\x10PlacementRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12C\n" +
 	"\x06action\x18\x02 \x01(\x0e2+.hawser.placementpb.PlacementRequest.ActionR\x06action\x12\x19\n" +
@@ -1825,7 +1829,7 @@ const file_proto_placementpb_planning_proto_rawDesc = "" +
 	"\x05epoch\x18\x13 \x01(\x04R\x05epoch\x12!\n" +
 	"\fprefix_bytes\x18\x14 \x01(\x04R\vprefixBytes\x128\n" +
 	"\x06policy\x18\x1e \x01(\v2 .hawser.placementpb.PolicyChangeR\x06policy\x12\x16\n" +
-	"\x06permit\x18\x0f \x01(\x04R\x06permit\"\xc6\x02\n" +
+	"\x06permit\x18\x0f \x01(\x04R\x06permit\"\xdc\x02\n" +
 	"\x06Action\x12\x11\n" +
 	"\rACTION_STATUS\x10\x00\x12\x0e\n" +
 	"\n" +
@@ -1843,7 +1847,8 @@ const file_proto_placementpb_planning_proto_rawDesc = "" +
 	"\fACTION_LABEL\x10\v\x12\x12\n" +
 	"\x0eACTION_SCATTER\x10\f\x12\x12\n" +
 	"\x0eACTION_EXPLAIN\x10\r\x12\x18\n" +
-	"\x14ACTION_SPLIT_BY_LOAD\x10\x0e\x12\x15\n" +
+	"\x14ACTION_SPLIT_BY_LOAD\x10\x0e\x12\x14\n" +
+	"\x10ACTION_LIST_PINS\x10\x1f\x12\x15\n" +
 	"\x11ACTION_SET_POLICY\x10\x1e\"\xa2\x04\n" +
 	"\fPlacementJob\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x129\n" +

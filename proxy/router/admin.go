@@ -98,6 +98,15 @@ func (r *Router) ChangeAuth(ctx context.Context, user string, change *placementp
 	return nil, err
 }
 
+// PinnedRanges returns the ranges whose start an operator has asked for after the planner had chosen it. A sequencer
+// of release 0.9.0 names none.
+func (r *Router) PinnedRanges(ctx context.Context) ([]uint64, error) {
+	res, err := askSequencer(ctx, r, false, func(done func(*placementpb.PlacementResult, error)) func() {
+		return r.cfg.Sequencer.Placement(&placementpb.PlacementRequest{Action: placementpb.PlacementRequest_ACTION_LIST_PINS, Permit: placementpb.Unchecked}, done)
+	})
+	return res.GetPinnedRanges(), err
+}
+
 // Errors of HalfKey.
 var (
 	// ErrUnknownRange: no range has the id.

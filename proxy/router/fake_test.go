@@ -643,6 +643,11 @@ func (quiet) Infof(string, ...any)              {}
 func (quiet) Errorf(format string, args ...any) { panic(fmt.Sprintf(format, args...)) }
 func (quiet) Fatalf(format string, args ...any) { panic(fmt.Sprintf(format, args...)) }
 
+func (w fakeSequencer) Placement(_ *placementpb.PlacementRequest, done func(*placementpb.PlacementResult, error)) func() {
+	w.post("placement", func() { done(&placementpb.PlacementResult{}, nil) })
+	return func() {}
+}
+
 func (w fakeSequencer) ChangeAuth(_ string, _ *placementpb.AuthChange, done func(*placementpb.AuthResult, error)) func() {
 	w.interrupted()
 	w.post("auth", func() { done(&placementpb.AuthResult{Revision: w.next - 1, AuthRevision: 1}, nil) })

@@ -105,6 +105,8 @@ type Sequencer interface {
 	// Compact asks S to forget the revisions below one, of a tenant or of the keys outside all
 	// tenants, or to raise floors (R9, R15).
 	Compact(r *placementpb.CompactRequest, done func(*placementpb.CompactResult, error)) (withdraw func())
+	// Placement sends a request about the placement of ranges.
+	Placement(r *placementpb.PlacementRequest, done func(*placementpb.PlacementResult, error)) (withdraw func())
 	// Send sends a message that has no answer, and may lose it.
 	Send(*placementpb.ToSequencer)
 
