@@ -69,7 +69,7 @@ func openFrontend(s *session, local localData, kc keyspace.Config) *Frontend {
 	f := &Frontend{session: s, local: local, Alarms: &alarms{s.alarmSet, local.quota}}
 	kc.Ranges.ClusterID, kc.Ranges.NodeID, kc.Ranges.Conn = f.ClusterID, f.NodeID, f.network.Conn
 	kc.Ranges.SilentAfter, kc.Ranges.Home, kc.Ranges.Congested = f.cfg.electionTimeout(), f.Meta.Leader, f.network.Congested
-	kc.Ranges.Received, kc.Ranges.Grid = f.network.Received, f.cfg.Grid
+	kc.Ranges.Received, kc.Ranges.Grid, kc.Ranges.Prefers = f.network.Received, f.cfg.Grid, f.Members.Prefers
 	kc.Admission, kc.Watch, kc.PaceCuts, kc.Logger = f.cfg.Requests, f.cfg.Watch, f.paceCuts, f.log
 	kc.Router.Sequencer = f.Client
 	kc.CanScopeCuts, kc.ScopeCuts = f.canScopeCuts, f.scopeCuts

@@ -3,7 +3,6 @@ package node
 import (
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/placement/leaders"
-	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
 // newPulse returns what detects a stall of the disk.
@@ -33,16 +32,10 @@ func newBalancer(c *Core) *leaders.Balancer {
 	return &leaders.Balancer{
 		NodeID: c.NodeID, Plan: c.cfg.Leaders, ElectionTimeout: c.cfg.electionTimeout(),
 		Survey: surveyOf(c.Frontend), Local: c.Ranges.Leaders,
-		Transfer:          c.Keyspace.Ranges.StartTransfer,
-		Voters:            func(rangeID uint64) []*rangepb.Replica { return c.Keyspace.Descriptor(rangeID).Voters() },
-		Sequencer:         c.Meta.Leader,
-		TransferSequencer: func(done func(error)) { c.Placement.Transfer(0, done) },
-		Copying: func(rangeID uint64) bool {
-			incoming, _ := c.Keyspace.Descriptor(rangeID).Move()
-			return incoming.GetLearner()
-		},
-		FastOn: c.Meta.VoterNodes,
-		Unfit:  func() bool { return unfitToLead(c) }, Logger: c.log,
+		Transfer: c.Keyspace.Ranges.StartTransfer, Leads: c.Ranges.Leads, Descriptor: c.Keyspace.Descriptor,
+		Members: c.Members.List, Sequencer: c.Meta.Leader, MetaVoters: c.Meta.VoterNodes,
+		TransferSequencer: func(to uint64, done func(error)) { c.Placement.Transfer(c.Members.List().MetaReplica(to), done) },
+		Unfit:             func() bool { return unfitToLead(c) }, Logger: c.log,
 	}
 }
 

@@ -92,6 +92,7 @@ func (c *Core) metaConfig(log *raftlog.Log) raftgroup.Config {
 		ElectionTicks: c.cfg.ElectionTicks, Seed: c.cfg.Seed,
 		KeepEntries: c.cfg.KeepEntries, MaxLogBytes: c.cfg.MaxLogBytes, Budget: raftlog.Unbounded(), LogLimit: func() uint64 { return 0 },
 		SlackTicks: func() int { return c.Store.SlackTicks() }, // the store opens later
+		Prefers:    func(replica uint64) bool { return c.self.members.Prefers(nil, c.self.members.List().MetaNode(replica)) },
 	}
 }
 

@@ -97,6 +97,7 @@ func (c *Core) replicaConfig() replica.Config {
 	rc := replica.Config{
 		NodeID: c.NodeID, DB: c.DB, MVCC: c.MVCC, Link: c.Client, Events: c, Home: c.Meta.Leader, Pressure: c.WritePressure,
 		Limits: c.cfg.Limits, KeepEntries: c.cfg.KeepEntries, MaxLogBytes: c.cfg.MaxLogBytes, ElectionTicks: c.cfg.ElectionTicks, Seed: c.cfg.Seed, Logger: c.log,
+		Prefers:        c.Members.Prefers,
 		FeedPressure:   func(id uint64) int { return c.Remote.FeedPressure(id) },
 		Silent:         func(node uint64) bool { return c.Keyspace.Ranges.Silent(node) },
 		SpaceElsewhere: func(id uint64) bool { return c.Leaders.HasTaker(id) },

@@ -1,6 +1,6 @@
-// Package leaders transfers the leadership of ranges: for the planner's moves, from a node that is unfit to lead,
-// and before a stop. It also detects a stalled disk, and surveys the members' loads. It never moves a replica, and a
-// transfer that fails is only tried again.
+// Package leaders transfers the leadership of ranges: for the planner's moves, to the members that rules prefer,
+// from a node that is unfit to lead, and before a stop. It also detects a stalled disk, and surveys the members' loads.
+// It never moves a replica, and a transfer that fails is only tried again.
 package leaders
 
 import (
@@ -11,6 +11,7 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/placement/planner"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
@@ -33,16 +34,18 @@ type Balancer struct {
 	Local           Local
 	// Transfer moves the leadership of a range from any node.
 	Transfer func(rangeID, to uint64, done func(error)) (cancel func())
-	// Voters returns the voters of a range, or none if it is unknown.
-	Voters func(rangeID uint64) []*rangepb.Replica
-	// Copying reports whether a range is being copied for a move.
-	Copying func(rangeID uint64) bool
+	// Leads returns the ranges that this node leads.
+	Leads func() []*placementpb.LedRange
+	// Descriptor returns the descriptor of a range, or nil if it is unknown.
+	Descriptor func(rangeID uint64) *rangepb.RangeDescriptor
+	// Members returns the members, with their labels and the rules.
+	Members func() *placementpb.NodeList
 	// Sequencer returns the id of the sequencer's node.
 	Sequencer func() uint64
-	// FastOn returns the argument of planner.Leaders.GatherOnlyFast.
-	FastOn func() []uint64
-	// TransferSequencer moves the sequencer to any other node, if it is here.
-	TransferSequencer func(done func(error))
+	// MetaVoters returns the nodes that vote in the meta group.
+	MetaVoters func() []uint64
+	// TransferSequencer moves the sequencer, if it is here, to a node, or for 0 to any other.
+	TransferSequencer func(to uint64, done func(error))
 	// Unfit reports whether the node should not lead, because it would reject requests that
 	// others can serve or keep them waiting.
 	Unfit  func() bool
@@ -59,7 +62,13 @@ func (b *Balancer) Start(g *background.Group) {
 	b.Plan.EnsureDefaults()
 	g.Go(b.followPlan)
 	g.Go(b.shed)
+	g.Go(b.returnStrays)
 }
 
 // Moves returns how many moves of the plan have succeeded.
 func (b *Balancer) Moves() int64 { return b.moves.Load() }
+
+func (b *Balancer) voters(rangeID uint64) []*rangepb.Replica { return b.Descriptor(rangeID).Voters() }
+
+// transferTimeout is how long the balancer waits for a transfer.
+func (b *Balancer) transferTimeout() time.Duration { return surveyTimeout + 2*b.ElectionTimeout }

@@ -11,7 +11,7 @@ import (
 // returns true when no other node takes more, and false if the task stops before.
 func (b *Balancer) Leave(t *background.Task) bool {
 	err := background.AwaitErr(t, background.Forever, func(done func(error)) func() {
-		b.TransferSequencer(done)
+		b.TransferSequencer(0, done)
 		return nil
 	})
 	if err != nil && !t.Stopped() {

@@ -1,23 +1,35 @@
 package leaders
 
 import (
+	"slices"
 	"testing"
-
-	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
 // A node without room gives a range to another that answers and has room. If that one
-// cannot take it yet, the next look tries the next.
+// cannot take it yet, the next look tries the next. Preferred ones come first.
 func TestTakersHaveTurns(t *testing.T) {
-	replicas := []*rangepb.Replica{{NodeId: 1}, {NodeId: 2}, {NodeId: 3}, {NodeId: 4}, {NodeId: 5}}
-	loads := map[uint64]*placementpb.NodeLoad{1: {Leaving: true}, 2: {}, 4: {Leaving: true}, 5: {}}
-	for turn, want := range []uint64{2, 5, 2} {
-		if got := takerOf(replicas, loads, uint64(turn)); got != want {
-			t.Errorf("turn %d: node %d, want %d", turn, got, want)
+	for _, tc := range []struct {
+		name string
+		edit func(*fixture)
+		want []uint64
+	}{
+		{"no rules", func(*fixture) {}, []uint64{2, 5, 2}},
+		{"one is preferred", func(f *fixture) { f.lead("", "5") }, []uint64{5, 5, 2}},
+		{"the preferred one is unfit", func(f *fixture) { f.lead("", "4") }, []uint64{2, 5, 2}},
+		{"the preferred one lags", func(f *fixture) { f.lead("", "5"); f.loads[5].CatchingUp = true }, []uint64{2, 5, 2}},
+		{"nobody has room", func(f *fixture) { f.loads[2].Leaving, f.loads[5].Leaving = true, true }, []uint64{0, 0, 0}},
+	} {
+		f := newFixture(5)
+		f.addRange(2, "a", 1, 1, 2, 3, 4, 5)
+		f.loads[1].Leaving, f.loads[4].Leaving = true, true
+		delete(f.loads, 3)
+		tc.edit(f)
+		var got []uint64
+		for offers := range uint64(3) {
+			got = append(got, f.takerOf(2, f.loads, offers))
 		}
-	}
-	if got := takerOf(replicas[:1], loads, 0); got != 0 {
-		t.Errorf("nobody has room: node %d", got)
+		if !slices.Equal(got, tc.want) {
+			t.Errorf("%s: %v, want %v", tc.name, got, tc.want)
+		}
 	}
 }

@@ -180,8 +180,15 @@ func busiest(loads map[uint64]*placementpb.NodeLoad) (peak load.Peak) {
 
 // fullyReplicated reports whether every led range has a voter on each of the nodes.
 func fullyReplicated(loads map[uint64]*placementpb.NodeLoad, replicas func(uint64) []*rangepb.Replica) bool {
+	lacksOne := func(r *placementpb.LedRange) bool {
+		present := 0
+		for _, voter := range replicas(r.RangeId) {
+			present += count(loads[voter.GetNodeId()] != nil)
+		}
+		return present < len(loads)
+	}
 	for _, n := range loads { // in any order
-		if slices.ContainsFunc(n.GetLeads(), func(r *placementpb.LedRange) bool { return len(replicas(r.RangeId)) < len(loads) }) {
+		if slices.ContainsFunc(n.GetLeads(), lacksOne) {
 			return false
 		}
 	}

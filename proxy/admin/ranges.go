@@ -195,7 +195,7 @@ func (s *rangeService) split(ctx context.Context, key []byte) (left, right *rang
 	return left, right, err
 }
 
-// TransferLeader has a node lead a range.
+// TransferLeader has a node lead a range. It refuses a transfer that the range's rule would undo at once.
 func (s *rangeService) TransferLeader(ctx context.Context, r *adminpb.TransferLeaderRequest) (*adminpb.TransferLeaderResponse, error) {
 	if err := s.access.CheckRoot(ctx); err != nil {
 		return nil, err
@@ -212,8 +212,9 @@ func (s *rangeService) TransferLeader(ctx context.Context, r *adminpb.TransferLe
 		return nil, status.Errorf(codes.FailedPrecondition, "hawser: node %x has no replica of range %d", r.NodeId, r.RangeId)
 	case !desc.HasVoterOn(r.NodeId):
 		return nil, status.Errorf(codes.FailedPrecondition, "hawser: the replica of range %d on node %x is a learner and cannot lead", r.RangeId, r.NodeId)
-	case askLoads(ctx, s.cluster)[r.NodeId] == nil:
-		return nil, status.Errorf(codes.FailedPrecondition, "hawser: node %x does not answer", r.NodeId)
+	}
+	if err := checkTransferee(s.members.List(), askLoads(ctx, s.cluster), desc, r.NodeId); err != nil {
+		return nil, err
 	}
 	err = s.cluster.TransferLeader(ctx, r.RangeId, r.NodeId)
 	switch {

@@ -23,6 +23,7 @@ func newWithDefaults(cfg Config) *Ranges {
 	if cfg.Slack == nil {
 		cfg.Slack = func() time.Duration { return 0 }
 	}
+	cfg.Prefers = func([]byte, uint64) bool { return true }
 	cfg.Home, cfg.RetryReads = func() uint64 { return 0 }, func(uint64) {}
 	r := New(cfg)
 	r.watch = taken(0)

@@ -3,6 +3,7 @@ package remote
 import (
 	"context"
 	"errors"
+	"slices"
 	"testing"
 	"time"
 
@@ -77,5 +78,19 @@ func TestRangeThatSleepsIsWokenToBeHandedOver(t *testing.T) {
 	cfg.ReadTimeout = time.Minute
 	if err := newRanges(t, cfg).Transfer(t.Context(), 1, 2); err != nil {
 		t.Error(err)
+	}
+}
+
+func TestPreferredVotersAreAskedFirst(t *testing.T) {
+	cfg := newLayout([]string{""}, []uint64{1, 2, 3, 4}).config(fakeWire{})
+	r := newRanges(t, cfg)
+	r.cfg.Home = func() uint64 { return 2 }
+	r.cfg.Prefers = func(_ []byte, node uint64) bool { return node == 1 || node == 4 }
+	if got := r.nodes(1, true); !slices.Equal(got, []uint64{4, 1, 2, 3}) {
+		t.Errorf("without a known leader: %v", got)
+	}
+	r.learnLeader(1, 3)
+	if got := r.nodes(1, true); !slices.Equal(got, []uint64{3, 4, 1, 2}) {
+		t.Errorf("while node 3 leads: %v", got)
 	}
 }

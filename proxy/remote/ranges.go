@@ -66,6 +66,8 @@ type Config struct {
 	Descriptor func(rangeID uint64) *rangepb.RangeDescriptor
 	// Home returns the sequencer's node, or 0. Leaders are elected there first.
 	Home func() uint64
+	// Prefers reports whether the rule of a key wants a node to lead.
+	Prefers func(key []byte, nodeID uint64) bool
 	// Lookup returns the descriptor of the range that holds a key.
 	Lookup func(key []byte) *rangepb.RangeDescriptor
 	// Conn returns the gRPC connection to a node. It does not block; the error says why there
@@ -316,7 +318,8 @@ func (r *Ranges) leader(rangeID uint64) uint64 {
 }
 
 // inTurns returns the nodes of a range's replicas: the one that leads as far as the replica
-// here knows, or else the one that led last, then the others in their turns, the slow ones last.
+// here knows, or else the one that led last, then the others in their turns, the preferred voters
+// first and the slow ones last.
 func (r *Ranges) inTurns(d *rangepb.RangeDescriptor) []uint64 {
 	first := r.followed(d.RangeId)
 	var slow []uint64
@@ -327,6 +330,14 @@ func (r *Ranges) inTurns(d *rangepb.RangeDescriptor) []uint64 {
 	out, home := make([]uint64, len(d.Replicas)), r.cfg.Home()
 	for i, x := range d.Replicas {
 		out[d.TurnAfter(home, i)] = x.GetNodeId()
+	}
+	ahead := 0
+	for i, node := range out {
+		if d.HasVoterOn(node) && r.cfg.Prefers(d.Start, node) {
+			copy(out[ahead+1:i+1], out[ahead:i])
+			out[ahead] = node
+			ahead++
+		}
 	}
 	if len(slow) > 0 {
 		slices.SortStableFunc(out, func(a, b uint64) int { return slices.Index(slow, a) - slices.Index(slow, b) })

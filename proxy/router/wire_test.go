@@ -38,7 +38,7 @@ func (w *world) putElsewhere() {
 		Descriptor: func(id uint64) *rangepb.RangeDescriptor {
 			return &rangepb.RangeDescriptor{RangeId: id, Replicas: []*rangepb.Replica{{NodeId: 2, ReplicaId: 1}}}
 		},
-		After: background.System{}.After, Home: func() uint64 { return 0 },
+		After: background.System{}.After, Home: func() uint64 { return 0 }, Prefers: func([]byte, uint64) bool { return true },
 		Lookup: func([]byte) *rangepb.RangeDescriptor { return nil },
 		Conn:   func(uint64) (grpc.ClientConnInterface, error) { return loopback{server}, nil },
 	})

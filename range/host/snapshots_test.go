@@ -114,7 +114,8 @@ func openReceiver(t *testing.T, fs vfs.FS, ranges ...*rangepb.RangeDescriptor) *
 		Config: replica.Config{
 			NodeID: 2, DB: e.DB, MVCC: data, Link: r, Events: r, Logger: zap.NewNop(), Silent: no, SpaceElsewhere: no,
 			Pressure: func() int { return 0 }, FeedPressure: func(uint64) int { return 0 },
-			Home: func() uint64 { return 0 }, LogBudget: raftlog.Unbounded(), LogLimit: func(uint64) uint64 { return 0 },
+			Prefers: func([]byte, uint64) bool { return true },
+			Home:    func() uint64 { return 0 }, LogBudget: raftlog.Unbounded(), LogLimit: func(uint64) uint64 { return 0 },
 		},
 		Failed: idle, Elsewhere: no, Meta: idleMeta{},
 		Snapshots: SnapshotConfig{

@@ -62,6 +62,9 @@ type Config struct {
 	// SlackTicks returns how many ticks beyond ElectionTicks another replica may be silent now, or
 	// the disk may take. It must not block.
 	SlackTicks func() int
+	// Prefers reports whether a replica should lead rather than those for which it does not. It must
+	// not block. Default: all are preferred.
+	Prefers func(replica uint64) bool
 	// Budget is the node's, for all its groups.
 	Budget *raftlog.Budget
 }

@@ -35,6 +35,8 @@ type electionTimer struct {
 	pledged int
 	// silence is how many ticks ago this replica had a leader.
 	silence int
+	// standing shifts the timeout.
+	standing standing
 }
 
 // newElectionTimer returns a timer whose timeouts follow from the seed, the
@@ -91,7 +93,7 @@ func (t *electionTimer) tick() (forget, campaign bool) {
 	t.haste = max(0, t.haste-1)
 	t.pledged = max(0, t.pledged-1)
 	forget = t.elapsed == t.ticks
-	if campaign = t.elapsed >= t.timeout; campaign {
+	if campaign = t.elapsed >= t.due(); campaign {
 		t.restart()
 	}
 	return forget, campaign
@@ -125,7 +127,7 @@ func (g *Group) ReplicaGone(replica uint64, gone bool) error {
 	if !gone {
 		if g.failed == nil && g.rn.BasicStatus().Lead == raft.None && !g.log.Blank() {
 			if turn, candidates := g.turn(); candidates > 0 {
-				g.election.hasten(turn, candidates)
+				g.election.hasten(turn+g.hasteDelay(), candidates)
 			}
 		}
 		return g.failed
@@ -144,7 +146,7 @@ func (g *Group) ReplicaGone(replica uint64, gone bool) error {
 	if candidates == 0 {
 		return nil // it does not vote itself
 	}
-	g.election.hasten(turn, candidates)
+	g.election.hasten(turn+g.hasteDelay(), candidates)
 	if turn > 0 {
 		return nil
 	}
@@ -197,6 +199,7 @@ const standTicks = defaultElection / 2
 // turn is how many voters whose nodes are not gone stand for election before this one, and how
 // many there are. The order is that of the ids, and begins elsewhere in each group, so that
 // the leaders of a node that dies are spread over the others (rangepb.RangeDescriptor.Turn).
+// Preferred voters come before all others.
 func (g *Group) turn() (turn, candidates int) {
 	var voters []uint64
 	g.rn.WithProgress(func(id uint64, typ raft.ProgressType, _ tracker.Progress) {
@@ -208,13 +211,14 @@ func (g *Group) turn() (turn, candidates int) {
 		return 0, 0
 	}
 	first := int(g.id % uint64(len(voters)))
-	before := true
+	before, own := true, g.prefers(g.replica)
 	for _, id := range slices.Concat(voters[first:], voters[:first]) {
 		if slices.Contains(g.gone, id) {
 			continue
 		}
 		candidates++
-		if before = before && id != g.replica; before {
+		before = before && id != g.replica
+		if preferred := g.prefers(id); preferred == own && before || preferred && !own {
 			turn++
 		}
 	}

@@ -85,6 +85,8 @@ type Group struct {
 	vote     uint64
 	// gone are the other replicas whose nodes are gone.
 	gone []uint64
+	// prefers is Config.Prefers.
+	prefers func(replica uint64) bool
 	// own are the messages for the next Ready that raft has not made.
 	own []*raftpb.Message
 	// Sleep is how the group goes to sleep.
@@ -134,6 +136,9 @@ func New(cfg Config) (g *Group, err error) {
 		maxBatch: MaxBatchBytes,
 	}
 	g.Sleep.g, g.slack = g, cfg.SlackTicks
+	if g.prefers = cfg.Prefers; g.prefers == nil {
+		g.prefers = func(uint64) bool { return true }
+	}
 	cfg.Log.UseBudget(cfg.Budget)
 	defer func() {
 		if err != nil {
@@ -324,6 +329,9 @@ func (g *Group) tickElection() error {
 	}
 	if g.waitsForLeader() {
 		return nil
+	}
+	if g.election.elapsed+1 >= g.election.ticks { // It has no effect before.
+		g.election.standing = g.standing()
 	}
 	forget, campaign := g.election.tick()
 	if forget && g.lead != 0 {

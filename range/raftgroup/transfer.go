@@ -13,7 +13,7 @@ import (
 const nearEntries = 256
 
 // Heir returns the voter that could take over from this leader: the one with the id to, or,
-// for 0, the one that has most of the log. It is 0 if there is none now: who was not heard
+// for 0, the one that has most of the log, among the preferred if one of those keeps up. It is 0 if there is none now: who was not heard
 // since the last CheckQuorum does not count, so one that lives may do so a tick later; nor
 // does one whose node is gone.
 // near: it gets what the leader appends as it comes. caughtUp: it has the whole log, so an
@@ -23,16 +23,22 @@ func (g *Group) Heir(to uint64) (heir uint64, near, caughtUp bool) {
 		return 0, false, false
 	}
 	last, _ := g.log.LastIndex()
+	onlyPreferred := to == 0 && g.awaitsPreferredHeir(last)
 	var match uint64
 	g.rn.WithProgress(func(id uint64, typ raft.ProgressType, p tracker.Progress) {
 		if id == g.replica || typ != raft.ProgressTypePeer || !p.RecentActive || slices.Contains(g.gone, id) || to != 0 && id != to ||
-			heir != 0 && p.Match <= match {
+			heir != 0 && p.Match <= match || onlyPreferred && !g.prefers(id) {
 			return
 		}
 		heir, match = id, p.Match
-		near, caughtUp = p.State == tracker.StateReplicate && p.Match+nearEntries >= last, p.Match >= last
+		near, caughtUp = isNear(&p, last), p.Match >= last
 	})
 	return heir, near, caughtUp
+}
+
+// isNear reports whether a replica gets what the leader appends as it comes.
+func isNear(p *tracker.Progress, last uint64) bool {
+	return p.State == tracker.StateReplicate && p.Match+nearEntries >= last
 }
 
 // Keep is nobody to transfer leadership to.

@@ -74,7 +74,7 @@ func NewBlank(cfg *Env, rangeID, replicaID uint64) (*Blank, error) {
 			return nil, fmt.Errorf("%w: range %d has a log but no descriptor", ErrCorrupt, rangeID)
 		}
 	}
-	g, err := cfg.newGroup(log, replicaID, blankMachine{})
+	g, err := cfg.newGroup(log, replicaID, blankMachine{}, nil)
 	if err != nil {
 		return nil, fmt.Errorf("replica of range %d: %w", rangeID, err)
 	}

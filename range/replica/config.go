@@ -32,6 +32,8 @@ type Config struct {
 	FeedPressure func(rangeID uint64) int
 	// Home returns the sequencer's node, or 0. Its replica is the first to campaign.
 	Home func() uint64
+	// Prefers reports whether the rule of a key wants a node to lead. Such nodes campaign before all others.
+	Prefers func(key []byte, nodeID uint64) bool
 	// LogBudget bounds what the logs of all ranges keep for followers.
 	LogBudget *raftlog.Budget
 	// LogLimit is that of raftgroup.Config for a range.
@@ -60,12 +62,12 @@ type Env struct {
 	FencePolls func() uint64
 }
 
-// newGroup returns the Raft group of a replica.
-func (e *Env) newGroup(log *raftlog.Log, replicaID uint64, machine raftgroup.Machine) (*raftgroup.Group, error) {
+// newGroup returns the Raft group of a replica. prefers is that of raftgroup.Config.
+func (e *Env) newGroup(log *raftlog.Log, replicaID uint64, machine raftgroup.Machine, prefers func(uint64) bool) (*raftgroup.Group, error) {
 	id := log.ID()
 	return raftgroup.New(raftgroup.Config{
 		ID: id, ReplicaID: replicaID, Log: log, Machine: machine, Logger: e.Logger, ElectionTicks: e.ElectionTicks, Seed: e.Seed,
-		Budget: e.LogBudget, KeepEntries: e.KeepEntries, MaxLogBytes: e.MaxLogBytes,
+		Budget: e.LogBudget, KeepEntries: e.KeepEntries, MaxLogBytes: e.MaxLogBytes, Prefers: prefers,
 		SlackTicks: e.Worker.SlackTicks, LogLimit: func() uint64 { return e.LogLimit(id) },
 	})
 }

@@ -120,18 +120,31 @@ func (e *election) position() int {
 }
 
 // turn is the place of this replica when all campaign whose nodes are not gone, except the replica absent, which may be 0.
+// Preferred voters come first.
 func (e *election) turn(absent uint64) (turn int) {
 	desc, home := e.state.visible.desc, e.env.Home()
 	at := slices.Index(desc.Replicas, desc.ReplicaOn(e.env.NodeID))
 	if at < 0 {
 		return 0
 	}
+	rank := func(i int) int {
+		if rep := desc.Replicas[i]; desc.HasVoterOn(rep.NodeId) && e.env.Prefers(desc.Start, rep.NodeId) {
+			return desc.TurnAfter(home, i)
+		}
+		return len(desc.Replicas) + desc.TurnAfter(home, i)
+	}
 	for i, rep := range desc.Replicas {
-		if desc.TurnAfter(home, i) < desc.TurnAfter(home, at) && rep.ReplicaId != absent && !slices.Contains(e.gone, rep.NodeId) {
+		if rank(i) < rank(at) && rep.ReplicaId != absent && !slices.Contains(e.gone, rep.NodeId) {
 			turn++
 		}
 	}
 	return turn
+}
+
+// prefers reports whether the range's rule wants one of its replicas to lead.
+func (r *Replica) prefers(replicaID uint64) bool {
+	desc := r.applier.visible.desc
+	return r.cfg.Prefers(desc.Start, desc.Replica(replicaID).GetNodeId())
 }
 
 // hears says whether this leader has reason to believe that a node is there. Raft tells

@@ -48,6 +48,7 @@ func IdleEnv(nodeID uint64, db *pebble.DB, data *mvcc.Store) *Env {
 		Config: Config{
 			NodeID: nodeID, DB: db, MVCC: data, Events: Idle{}, Logger: zap.NewNop(), Silent: no, SpaceElsewhere: no, Home: none,
 			Pressure: func() int { return 0 }, FeedPressure: func(uint64) int { return 0 },
+			Prefers:   func([]byte, uint64) bool { return true },
 			LogBudget: raftlog.Unbounded(), LogLimit: func(uint64) uint64 { return 0 },
 		},
 		Merges: Idle{}, Carrier: lostSnapshots{}, Worker: Idle{}, Began: func(*rangepb.RangeDescriptor) {}, FencePolls: none,

@@ -42,11 +42,11 @@ func (l *leader) handleReplicaPoll(m *placementpb.ReplicaPoll) {
 	l.reportReplicas()
 }
 
-// successor returns the destination of a move that is to relieve this node, if it can lead at once.
+// successor returns the destination of a move that is to relieve this node, if it is preferred and can lead at once.
 // Otherwise it returns 0, for any voter.
 func (l *leader) successor(desc *rangepb.RangeDescriptor) (node uint64) {
 	incoming, _ := desc.Move()
-	if incoming.GetReason() != rangepb.MoveReason_MOVE_REASON_LOAD {
+	if incoming.GetReason() != rangepb.MoveReason_MOVE_REASON_LOAD || !l.env.Prefers(desc.Start, incoming.NodeId) {
 		return 0
 	}
 	if _, near, _ := l.group.Heir(incoming.ReplicaId); !near {

@@ -86,7 +86,7 @@ func New(cfg *Env, rangeID uint64) (*Replica, error) {
 	if err := r.applier.loadDeposits(); err != nil {
 		return unreadable(err)
 	}
-	if r.group, err = cfg.newGroup(raftLog, id, r.applier); err != nil {
+	if r.group, err = cfg.newGroup(raftLog, id, r.applier, r.prefers); err != nil {
 		return unreadable(err)
 	}
 	r.raft = raftgroup.NewDriver(r.group, cfg.Carrier)

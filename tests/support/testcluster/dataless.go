@@ -120,8 +120,9 @@ func (p *Dataless) wire(conn grpc.ClientConnInterface, sc proxy.Config, opt Data
 	p.Keyspace = keyspace.New(keyspace.Config{
 		Ranges: remote.Config{
 			ClusterID: p.core.ClusterID, NodeID: datalessID, ChunkBytes: opt.ChunkBytes,
-			Conn: func(uint64) (grpc.ClientConnInterface, error) { return conn, nil },
-			Home: func() uint64 { return 0 }, Congested: func() bool { return false }, Slack: func() time.Duration { return 0 },
+			Conn:    func(uint64) (grpc.ClientConnInterface, error) { return conn, nil },
+			Prefers: func([]byte, uint64) bool { return true },
+			Home:    func() uint64 { return 0 }, Congested: func() bool { return false }, Slack: func() time.Duration { return 0 },
 		},
 		Watch: watch.Config{Floors: func() mvcc.Thresholds { return mvcc.Thresholds{} }},
 		Admission: admission.Config{
