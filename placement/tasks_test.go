@@ -117,7 +117,7 @@ func TestGrantsAndQueriesAreAnsweredWhileAPlannerStepIsBlocked(t *testing.T) {
 	svc.Start(tasks)
 	await("start of the task", started)
 	send(&placementpb.ToSequencer{Body: &placementpb.ToSequencer_StoreReport{StoreReport: &placementpb.StoreReport{
-		DiskFree: 1 << 40, Ranges: []*placementpb.RangeStats{{RangeId: 1, Epoch: 1, Bytes: 9 << 30}}}}})
+		DiskFree: 1 << 40, Ranges: []*placementpb.RangeStats{{RangeId: 1, Epoch: 1, Overloaded: true}}}}})
 	for range 10 {
 		group.member.Tick()
 		group.run(t)

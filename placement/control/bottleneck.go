@@ -40,8 +40,6 @@ func (s *snapshot) bottleneck() *placementpb.Bottleneck {
 		b.Cause = load.CausePlannerOff
 	case slices.ContainsFunc(s.ranges, s.spreading):
 		b.Cause = load.CauseSpreading
-	case s.trial.Failed() && (b.Resource == string(load.CPU) || b.Resource == string(load.Worker)):
-		b.Cause = load.CauseFewerRanges
 	}
 	return b
 }
@@ -60,5 +58,5 @@ func causeOf(reason placementpb.Indivisible) string {
 func (s *snapshot) spreading(x *rangeState) bool {
 	g := x.group(false)
 	_, to := g.PendingMove()
-	return to != 0 || s.now < x.splitOrders.again && !x.indivisible()
+	return to != 0 || x.goal != nil || s.now < x.splitOrders.again && !x.indivisible()
 }

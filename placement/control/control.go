@@ -35,7 +35,11 @@ type Config struct {
 }
 
 // Records are the members, with and without the entries that are only proposed. The lists are immutable.
-type Records struct{ Proposed, Committed *placementpb.NodeList }
+type Records struct {
+	Proposed, Committed *placementpb.NodeList
+	// Version is the committed cluster version.
+	Version placementpb.Version
+}
 
 // Cluster is the sequencer's side of the cluster-wide state.
 type Cluster interface {
@@ -67,8 +71,8 @@ type Ranges interface {
 	// should let another voter try to reach a learner. It reports whether there was a leader to ask.
 	PollReplicas(id uint64, handOver bool) bool
 	// OrderSplit asks one of the nodes for a boundary, the leader if possible, and reports
-	// whether any could be asked.
-	OrderSplit(id uint64, nodes []uint64, byLoad bool, parts int) bool
+	// whether any could be asked. The order has no epoch yet.
+	OrderSplit(order *placementpb.SplitOrder, nodes []uint64) bool
 	// StartMerge begins to merge a range with its right neighbour (R11), if both are fit for it.
 	StartMerge(id uint64) bool
 	// MergeDecided reports whether the range is part of a merge that cannot be given up.

@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/hawser-kv/hawser/internal/capacity/load"
@@ -54,39 +55,28 @@ func (x *rangeState) forgetObsolete() {
 	x.corrupt = slices.DeleteFunc(slices.Clone(x.corrupt), func(id uint64) bool { return x.Desc.Replica(id) == nil })
 }
 
-// Split divides what is known of a range between it and its new right side.
+// Split divides what is known of a range between it and its new right side. An automatic split is taken for the last one that was ordered.
 func (d *Directory) Split(left, right Range) {
 	x, now := d.table.edit(d.table.get(left.Desc.RangeId)), d.view.now
-	share := load.LeftShare(x.splitOrders.parts)
-	byLoad := x.splitOrders.byLoad || x.figures.splitByLoad
+	var ordered planner.Split
+	if right.Desc.AutomaticStart {
+		ordered = x.splitOrders.last
+	}
+	share, byLoad := cmp.Or(ordered.Share, 0.5), ordered.ByLoad || x.figures.splitByLoad
 	y := rangeState{
 		Range: right, caughtUp: x.caughtUp, figures: x.figures.part(1-share, now), order: x.order, abort: x.abort, pinnedUntil: x.pinnedUntil,
-		loadAtMove: x.loadAtMove, splitFrom: x.id(), splitAt: now,
+		loadAtMove: x.loadAtMove, bytesAtSpread: x.bytesAtSpread, cause: x.cause, divided: ordered.Divides,
 	}
-	if x.splitOrders.parts > 0 {
-		y.dividedAt = now
-	}
+	x.goal, y.goal = x.goal.Divide(ordered)
 	x.Range, x.figures, x.splitOrders = left, x.figures.part(share, now), splitOrders{}
 	x.figures.splitByLoad, y.figures.splitByLoad = byLoad, byLoad
 	d.reconciler.splitOff(d.table.insert(y))
 }
 
-// Committed takes the participants of a decided transaction, in key order. It counts a crossing if only
-// splits for CPU divide them, since any other transaction would need several ranges anyway.
-func (d *Directory) Committed(participants []*placementpb.Participant) {
-	if len(participants) < 2 {
-		return
-	}
-	first, last := participants[0].RangeId, participants[len(participants)-1].RangeId
-	if d.table.get(last).dividedAt == 0 { // the usual case needs no search for neighbours
-		return
-	}
-	for id := d.host.Right(first); id != 0 && d.table.get(id).dividedAt != 0; id = d.host.Right(id) {
-		if id == last {
-			d.view.crossings++
-			return
-		}
-	}
+// SplitRequested reports whether an operator has asked for the split that a range's replica is looking for.
+func (d *Directory) SplitRequested(id uint64) bool {
+	o := d.table.get(id).splitOrders
+	return o.requested && d.view.now < o.again+loadMemory
 }
 
 // Merged joins what is known of a range and of its former right neighbour.
@@ -94,6 +84,7 @@ func (d *Directory) Merged(merged Range, rightID uint64) {
 	x, y := d.table.edit(d.table.get(merged.Desc.RangeId)), d.table.get(rightID)
 	x.Range, x.figures, x.splitOrders = merged, x.figures.joined(y.figures, d.view.now), splitOrders{}
 	x.mergeWith, x.mergeBackoff = y.mergeWith, y.mergeBackoff
+	x.goal, x.bytesAtSpread = nil, x.bytesAtSpread+y.bytesAtSpread
 	d.reconciler.forget(y)
 	d.table.remove(y)
 }
@@ -188,6 +179,7 @@ func (d *Directory) StoreReported(nodeID uint64, report *placementpb.StoreReport
 	}
 	st.fitness.stall.note(report.DiskStalled, d.view.now)
 	d.view.stores[nodeID] = st
+	d.snapshotsReported(report.SendingSnapshots)
 	for _, to := range report.DeliveredSnapshots {
 		d.snapshotDelivered(replicaRef{to.RangeId, to.ReplicaId})
 	}

@@ -17,6 +17,8 @@ import (
 const (
 	// loadMemory is the time constant of a range's load, so that a burst moves nothing.
 	loadMemory = 30 * planner.Second
+	// freshFor is how long the load of a new span is mostly an estimate. That counts for as long in its mean.
+	freshFor = 4 * planner.Second
 	// busyMemory is how long reads count after a member was last busy.
 	busyMemory = 60 * planner.Minute
 	// saturationMemory outlasts the dips while ranges split and leaders move.
@@ -57,7 +59,7 @@ func (st store) space() planner.Usage {
 		return planner.Usage{Room: math.MaxInt64 / 2, Unreported: true}
 	}
 	u := st.usage()
-	return planner.Usage{Room: u.Room(), Excess: u.Excess(), Margin: u.Capacity() - u.Room()}
+	return planner.Usage{Room: u.Room(), Excess: u.Excess(), Margin: u.Capacity() - u.Room(), Capacity: u.Size()}
 }
 
 // usage returns the space that a store has reported. Before its first report, its disk counts as unreadable.
@@ -85,6 +87,11 @@ type rangeFigures struct {
 	// time writes to no range.
 	load, readLoad float64
 	busyAt, asOf   planner.Millis
+	// changedAt is when a split or a merge made the span, or 0.
+	changedAt planner.Millis
+	sending   sending
+	// evenOn is the node that has found no cold keys to trim, or 0.
+	evenOn uint64
 	// splitByLoad is set for the halves of such a split.
 	splitByLoad bool
 	// leader is the node for which the range last opened, and overloadedOn the one that finds it overloaded, or 0.
@@ -108,7 +115,11 @@ type nodeRate struct {
 func (f rangeFigures) at(now planner.Millis) rangeFigures {
 	current, reads := f.work()
 	if f.load != current || f.readLoad != reads {
-		kept := math.Exp(-float64(now-f.asOf) / float64(loadMemory))
+		memory := loadMemory
+		if f.changedAt != 0 {
+			memory = min(memory, freshFor/2+f.asOf-f.changedAt)
+		}
+		kept := math.Exp(-float64(now-f.asOf) / float64(memory))
 		f.load, f.readLoad = current+(f.load-current)*kept, reads+(f.readLoad-reads)*kept
 	}
 	if current > calmLoad || f.splitByLoad && current+reads > calmHalfLoad {
@@ -124,7 +135,7 @@ func (f rangeFigures) part(share float64, now planner.Millis) rangeFigures {
 	f = f.at(now)
 	return rangeFigures{
 		bytes: int64(share * float64(f.bytes)), sized: f.sized, writes: float32(share) * f.writes, writeBytes: float32(share) * f.writeBytes,
-		load: share * f.load, readLoad: share * f.readLoad, missed: f.missed, leader: f.leader, busyAt: now, asOf: now,
+		load: share * f.load, readLoad: share * f.readLoad, missed: f.missed, leader: f.leader, busyAt: now, asOf: now, changedAt: now,
 	}
 }
 
@@ -140,7 +151,7 @@ func (f rangeFigures) joined(g rangeFigures, now planner.Millis) rangeFigures {
 	f, g = f.at(now), g.at(now)
 	return rangeFigures{
 		bytes: f.bytes + g.bytes, sized: f.sized && g.sized, writes: f.writes + g.writes, writeBytes: f.writeBytes + g.writeBytes,
-		load: f.load + g.load, readLoad: f.readLoad + g.readLoad, missed: f.missed + g.missed, leader: f.leader, busyAt: max(f.busyAt, g.busyAt), asOf: now,
+		load: f.load + g.load, readLoad: f.readLoad + g.readLoad, missed: f.missed + g.missed, leader: f.leader, busyAt: max(f.busyAt, g.busyAt), asOf: now, changedAt: now,
 	}
 }
 
@@ -155,7 +166,7 @@ func (f *rangeFigures) readsOn(nodeID uint64) nodeRate {
 
 // has reports whether a node's report says nothing new.
 func (f *rangeFigures) has(nodeID uint64, st *placementpb.RangeStats) bool {
-	return f.sized && uint64(f.bytes) == st.Bytes && f.epoch == st.Epoch && f.indivisible.reason == st.Indivisible &&
+	return f.sized && uint64(f.bytes) == st.Bytes && f.epoch == st.Epoch && f.indivisible.reason == st.Indivisible && (f.evenOn == nodeID) == st.EvenlyLoaded &&
 		f.writes == st.WritesPerSecond && f.writeBytes == st.WriteBytesPerSecond &&
 		f.readsOn(nodeID) == nodeRate{nodeID, st.ReadsPerSecond, st.ReadBytesPerSecond}
 }
@@ -171,6 +182,11 @@ func (f *rangeFigures) take(from *rangepb.Replica, st *placementpb.RangeStats, n
 	if st.Indivisible != placementpb.Indivisible_INDIVISIBLE_UNSPECIFIED || f.indivisible.nodeID == from.NodeId {
 		f.indivisible.reason, f.indivisible.nodeID = st.Indivisible, from.NodeId
 	}
+	if st.EvenlyLoaded {
+		f.evenOn = from.NodeId
+	} else if f.evenOn == from.NodeId {
+		f.evenOn = 0
+	}
 	reads := nodeRate{from.NodeId, st.ReadsPerSecond, st.ReadBytesPerSecond}
 	if f.readsOn(from.NodeId) == reads {
 		return
@@ -185,6 +201,9 @@ func (f *rangeFigures) take(from *rangepb.Replica, st *placementpb.RangeStats, n
 func (f *rangeFigures) forgetFormer(d *rangepb.RangeDescriptor, now planner.Millis) {
 	*f = f.at(now)
 	f.reads = slices.DeleteFunc(slices.Clone(f.reads), func(r nodeRate) bool { return d.ReplicaOn(r.nodeID) == nil })
+	if d.ReplicaOn(f.evenOn) == nil {
+		f.evenOn = 0
+	}
 	if d.ReplicaOn(f.indivisible.nodeID) == nil {
 		f.indivisible.reason = placementpb.Indivisible_INDIVISIBLE_UNSPECIFIED
 	}

@@ -52,11 +52,16 @@ func (c *Members) validateReplace(r *placementpb.MemberRequest, m *placementpb.N
 }
 
 // addSuccessor gives the place of a replaced member to a new learner, regardless of --max-learners.
-// So a voter comes back as a voter, and an operator's learner as a learner.
-func addSuccessor(next *placementpb.NodeList, m *placementpb.Node) {
-	if m.Successor != 0 && next.Get(m.Successor) == nil && !next.Removed(m.Successor) {
-		addMember(next, &placementpb.Node{NodeId: m.Successor, PeerUrls: m.PeerUrls, Role: roleLearner, AutoPromote: m.AutoPromote})
+// So a voter comes back as a voter, and an operator's learner as a learner. Once labels can be changed, it inherits them.
+func addSuccessor(next *placementpb.NodeList, m *placementpb.Node, version placementpb.Version) {
+	if m.Successor == 0 || next.Get(m.Successor) != nil || next.Removed(m.Successor) {
+		return
 	}
+	successor := &placementpb.Node{NodeId: m.Successor, PeerUrls: m.PeerUrls, Role: roleLearner, AutoPromote: m.AutoPromote}
+	if version >= placementpb.RulesVersion {
+		successor.Zone, successor.Labels, successor.ConfiguredLabels = m.Zone, m.Labels, m.ConfiguredLabels
+	}
+	addMember(next, successor)
 }
 
 // abandoned reports whether a learner that added itself has been down for so long that it should

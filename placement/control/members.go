@@ -310,7 +310,7 @@ func (c *Members) finishRemovals() {
 			next := nextMembers(c.view)
 			next.Nodes = slices.DeleteFunc(next.Nodes, func(n *placementpb.Node) bool { return n.NodeId == m.NodeId })
 			next.Header.Removed = append(next.Header.Removed, m.NodeId)
-			addSuccessor(next, m)
+			addSuccessor(next, m, c.view.records().Version)
 			c.cluster.ProposeRemoval(next, m.NodeId)
 		}
 	}

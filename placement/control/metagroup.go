@@ -17,9 +17,17 @@ type MetaStep struct {
 	TransferTo uint64
 }
 
-// metaLayout returns the meta group's layout among some members.
+// metaLayout returns the meta group's layout among some members. One that the default rule does not admit
+// votes like a draining one: only in a seat that no other can take.
 func (v *view) metaLayout(members []planner.Member) planner.Layout {
-	return planner.MetaLayout(members, v.meta.Desc, v.replicas)
+	rule := v.layout.RuleFor(nil)
+	if rule.HasLabels() {
+		members = slices.Clone(members)
+		for i := range members {
+			members[i].Draining = members[i].Draining || !rule.Admits(members[i].Node)
+		}
+	}
+	return planner.MetaLayout(members, v.meta.Desc, v.replicas).WithLeaders(rule)
 }
 
 // nextMetaStep plans the meta group like a range, with two exceptions. A member gets its
@@ -73,7 +81,7 @@ func (r *reconciler) nextMetaStep(list *placementpb.NodeList, progress []*rangep
 	var step MetaStep
 	for _, p := range progress {
 		if m := list.Get(list.MetaNode(p.ReplicaId)); m != nil && m.Role == roleVoter && !p.Leader && !p.Learner && p.Heard && p.CaughtUp {
-			if step.TransferTo = p.ReplicaId; !m.Draining {
+			if step.TransferTo = p.ReplicaId; !m.Draining && v.layout.RuleFor(nil).Prefers(m) {
 				break
 			}
 		}

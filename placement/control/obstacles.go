@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/hawser-kv/hawser/placement/planner"
@@ -43,6 +44,9 @@ func (v *view) obstacle(x *rangeState) string {
 // mergeObstacle says why two neighbours cannot be merged until something changes, or returns "".
 func (v *view) mergeObstacle(x, y *rangeState) string {
 	layout := v.layout
+	if layout.IsRuleBoundary(y.Desc.Start) {
+		return fmt.Sprintf("the prefix of a rule begins or ends between ranges %d and %d; see `hawser rule list`", x.id(), y.id())
+	}
 	for _, z := range []*rangeState{x, y} {
 		for _, replica := range z.Desc.Replicas {
 			switch m := v.member(replica.NodeId); {
@@ -75,41 +79,69 @@ func (v *view) moveIsFinal(x *rangeState, job *placementpb.PlacementJob) string 
 		return "the new replica is already voting, so the move is about to finish"
 	case job.Reason == rangepb.MoveReason_MOVE_REASON_DRAIN && v.records().Proposed.Get(job.NodeId).GetDraining():
 		return fmt.Sprintf("the move would begin again; cancel job %s first", nodeJobID("drain", job.NodeId))
+	case job.Reason == rangepb.MoveReason_MOVE_REASON_RULE:
+		return "the move follows a rule and would begin again; change the rule first"
 	case !v.paused() && (v.overdue(job.NodeId) || len(x.corrupt) > 0):
 		return "the move is a repair and would begin again; run `hawser cluster set planner=off` first"
 	}
 	return ""
 }
 
-// drainObstacle places a node's replicas elsewhere on paper, and says what fails, or returns "". It
+// moveHazard returns the ruling on an operator's move that is not safe, and whether there is one.
+func (v *view) moveHazard(x *rangeState, o planner.Order) (ruling, bool) {
+	g, to := v.plannable(x), v.member(o.To)
+	to.Usage = v.stores[o.To].space()
+	switch hazards, rule := v.layout.Judge(&g, o.From, &to)&^o.Accepted, v.layout.RuleFor(x.Desc.Start); {
+	case hazards&planner.BreaksRule != 0:
+		return rejection(outcomeImpossible, "range %d would then break rule %s", x.id(), rule.Name), true
+	case hazards&planner.LowersSurvival != 0:
+		risky := fewerFailures(v.layout.Survival(&g), v.layout.SurvivalAfter(&g, o.From, &to), fmt.Sprint("range ", x.id()))
+		return ruling{outcome: placementpb.PlacementOutcome_PLACEMENT_OUTCOME_RISKY, risks: []*placementpb.Risk{risky}}, true
+	}
+	return ruling{}, false
+}
+
+// surveyDrain finds what stands in the way of a node's drain, or else what it would come to.
+func surveyDrain(s *snapshot, nodeID uint64) findings {
+	p := s.propose()
+	p.member(nodeID).Draining = true
+	if holdingsOf(s, nodeID) != (holdings{}) {
+		p.concerns = func(d *rangepb.RangeDescriptor) bool { return d.ReplicaOn(nodeID) != nil }
+	}
+	if l := planner.RangeLayout(p.after.Members, p.after.Replicas); l.Candidates() < l.Voters() {
+		return findings{obstacle: fmt.Sprintf(
+			"each range needs %d replicas, and only %d nodes would remain; add a node, or lower `replicas` with `hawser cluster set`", l.Voters(), l.Candidates())}
+	}
+	if why := cmp.Or(p.unmetRule(""), s.lackOfSpace(p.after, nodeID)); why != "" {
+		return findings{obstacle: why}
+	}
+	return p.assess()
+}
+
+// lackOfSpace places a draining node's replicas elsewhere on paper, piece by piece, and says what fails, or returns "". It
 // skips ranges without a quorum, which must not keep the others on the node.
-func drainObstacle(s *snapshot, nodeID uint64) string {
-	c := s.cluster(false)
-	layout := planner.RangeLayout(c.Members, c.Replicas).WithCopysets(c.Copysets)
-	staying := 0
-	for i := range c.Members {
-		m := &c.Members[i]
-		if m.Draining = m.Draining || m.NodeID == nodeID; m.Role == roleVoter && !m.Draining {
-			staying++
-		}
-	}
-	if staying < layout.Voters() {
-		return fmt.Sprintf("each range needs %d replicas, and only %d nodes would remain; add a node, or lower `replicas` with `hawser cluster set`", layout.Voters(), staying)
-	}
+func (s *snapshot) lackOfSpace(c *planner.Cluster, nodeID uint64) string {
+	layout := c.Layout()
 	for i := range c.Ranges {
 		layout.Count(&c.Ranges[i].Group, 0)
 	}
 	for i := range c.Ranges {
-		g := &c.Ranges[i].Group
+		g := c.Ranges[i].Group
 		// A range that is moving frees a node when it has moved.
-		if from, _ := g.PendingMove(); !g.Desc.HasVoterOn(nodeID) || from != 0 || len(g.Desc.Voters()) > layout.Voters() || !s.ranges[i].mayHaveQuorum(layout) {
+		if from, _ := g.PendingMove(); !g.Desc.HasVoterOn(nodeID) || from != 0 || len(g.Desc.Voters()) > layout.For(g.Desc).Voters() || !s.ranges[i].mayHaveQuorum(layout) {
 			continue
 		}
-		to := layout.Destination(g, nodeID)
-		if to == nil {
-			return fmt.Sprintf("no live node has room for range %d%s", g.Desc.RangeId, s.exceptUnfit())
+		pieces := int64(1)
+		if g.Uncut {
+			pieces = min(g.Bytes/planner.PieceBytes+1, planner.MaxForecast)
 		}
-		layout.Order(&planner.Group{Desc: g.Desc, Bytes: g.Bytes, Order: &planner.Order{From: nodeID, To: to.NodeID}}, 0)
+		for g.Bytes /= pieces; pieces > 0; pieces-- {
+			to := layout.Destination(&g, nodeID)
+			if to == nil {
+				return fmt.Sprintf("no live node has room for range %d%s", g.Desc.RangeId, s.exceptUnfit())
+			}
+			layout.Order(&planner.Group{Desc: g.Desc, Bytes: g.Bytes, Order: &planner.Order{From: nodeID, To: to.NodeID}}, 0)
+		}
 	}
 	return ""
 }
@@ -127,7 +159,7 @@ func rebalanceObstacle(s *snapshot) string {
 			case !x.Desc.HasVoterOn(m.NodeID):
 			case !s.hasQuorum(x.Desc):
 				return fmt.Sprintf("range %d has lost its quorum; start its nodes, or see `hawser recover plan`", x.id())
-			case !emptied || !x.busy() && s.layout.Destination(new(x.group(false)), m.NodeID) == nil:
+			case !emptied || !x.busy() && !s.layout.HasDestination(x.toCopy(false, s.now), m.NodeID):
 				return fmt.Sprintf("node %s is down and holds range %d; start, drain or remove it", s.label(m.NodeID), x.id())
 			}
 		}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/placement/planner"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -22,8 +23,6 @@ const (
 
 	reasonRequested = rangepb.MoveReason_MOVE_REASON_REQUESTED
 
-	maxReplicas = 7
-
 	// pinFor is how long the planner leaves a range where an operator wanted it.
 	pinFor = 10 * planner.Minute
 )
@@ -33,6 +32,8 @@ type ruling struct {
 	outcome placementpb.PlacementOutcome
 	message string
 	job     *placementpb.PlacementJob
+	preview *placementpb.Preview
+	risks   []*placementpb.Risk
 	// changed: the request has taken effect. retry: it is valid, but may not yet.
 	changed, retry bool
 	// survey, if not nil, finds what must be known about all ranges before there is a ruling.
@@ -82,7 +83,7 @@ func (o *Operator) decide(r *placementpb.PlacementRequest, found *findings, live
 	if v.changed {
 		o.scheduler.urgent, o.reconciler.changed = true, true
 	}
-	result := &placementpb.PlacementResult{Id: r.Id, Outcome: v.outcome, Message: v.message, Job: v.job}
+	result := &placementpb.PlacementResult{Id: r.Id, Outcome: v.outcome, Message: v.message, Job: v.job, Preview: v.preview, Risks: v.risks}
 	if v.report == nil {
 		reply(result)
 		return
@@ -112,7 +113,7 @@ func (o *Operator) rule(r *placementpb.PlacementRequest, found *findings) ruling
 		return ruling{report: status}
 	case placementpb.PlacementRequest_ACTION_PLAN:
 		return ruling{report: func(s *snapshot, result *placementpb.PlacementResult) {
-			result.Plan = planner.Forecast(s.cluster(true))
+			result.Plan, _ = planner.Forecast(s.cluster(true))
 		}}
 	case placementpb.PlacementRequest_ACTION_SET:
 		v := o.ruleOnSettings(r)
@@ -133,6 +134,18 @@ func (o *Operator) rule(r *placementpb.PlacementRequest, found *findings) ruling
 		return o.ruleOnRebalance(r.Poll, found)
 	case placementpb.PlacementRequest_ACTION_CANCEL:
 		return o.ruleOnCancel(r.JobId, found)
+	case placementpb.PlacementRequest_ACTION_SET_RULE:
+		return o.ruleOnSetRule(r, found)
+	case placementpb.PlacementRequest_ACTION_REMOVE_RULE:
+		return o.ruleOnRemoveRule(r, found)
+	case placementpb.PlacementRequest_ACTION_LABEL:
+		return o.ruleOnLabels(r, found)
+	case placementpb.PlacementRequest_ACTION_SCATTER:
+		return o.ruleOnScatter(r, found)
+	case placementpb.PlacementRequest_ACTION_SPLIT_BY_LOAD:
+		return o.ruleOnSplitByLoad(r)
+	case placementpb.PlacementRequest_ACTION_EXPLAIN:
+		return ruling{report: func(s *snapshot, result *placementpb.PlacementResult) { explain(s, r.RangeId, result) }}
 	}
 	return rejection(outcomeInvalid, "the sequencer does not know this request; upgrade all members")
 }
@@ -145,18 +158,30 @@ func noSuchRange(rangeID uint64) ruling {
 	return rejection(outcomeNotFound, "range %d does not exist", rangeID)
 }
 
+// ruleOnSettings stores the given settings. A size limit that is off is stored as absent, as every release reads that.
 func (o *Operator) ruleOnSettings(r *placementpb.PlacementRequest) ruling {
-	if r.Replicas > maxReplicas {
-		return rejection(outcomeInvalid, "replicas must be between 1 and %d, or auto", maxReplicas)
+	if r.Replicas > placementpb.MaxReplicas {
+		return rejection(outcomeInvalid, "replicas must be between 1 and %d, or auto", placementpb.MaxReplicas)
 	}
 	if err := r.Settings.Check(o.view.cfg.MinRangeMaxBytes); err != nil {
 		return rejection(outcomeInvalid, "%v", err)
+	}
+	if r.Settings.GetRules() != nil {
+		return rejection(outcomeInvalid, "rules are no setting")
+	}
+	if rule := o.view.layout.RuleFor(nil); r.Replicas != 0 && len(rule.Require)+len(rule.Forbid) > 0 {
+		if l := planner.RangeLayout(o.view.members, int(r.Replicas)).Under(rule); l.Candidates() < l.Voters() {
+			return rejection(outcomeImpossible, "ranges would need %d nodes, and only %d meet the default rule", l.Voters(), l.Candidates())
+		}
 	}
 	if o.Tasks.full() || !quorumRegistered(o.view.meta.Desc, o.view.records().Proposed) {
 		return ruling{retry: true}
 	}
 	next := withSettings(o.view, r.Settings)
 	next.Header.Replicas = cmp.Or(r.Replicas, next.Header.Replicas)
+	if next.Header.Settings.GetRangeMaxBytes() == 0 {
+		next.Header.Settings.RangeMaxBytes = nil
+	}
 	o.cluster.ProposeMembers(next)
 	return ruling{changed: true}
 }
@@ -190,8 +215,16 @@ func (o *Operator) ruleOnMove(r *placementpb.PlacementRequest) ruling {
 	case o.view.unfit(r.TargetNodeId, x.rangeState) != "":
 		return rejection(outcomeImpossible, "node %s %s", o.view.label(r.TargetNodeId), o.view.unfit(r.TargetNodeId, x.rangeState))
 	}
-	o.reconciler.orderMove(x, planner.Order{From: r.NodeId, To: r.TargetNodeId, Reason: reasonRequested})
-	o.table.edit(x).pinnedUntil = o.view.now + pinFor
+	order := planner.Order{From: r.NodeId, To: r.TargetNodeId, Cause: planner.Cause{Reason: reasonRequested, Detail: "an operator has asked for it"}}
+	if slices.Contains(r.Accepted, string(risk.AllowFewerFailures)) {
+		order.Accepted = planner.LowersSurvival
+	}
+	if v, unsafe := o.view.moveHazard(x.rangeState, order); unsafe {
+		return v
+	}
+	o.reconciler.orderMove(x, order)
+	row := o.table.edit(x)
+	row.goal, row.pinnedUntil = nil, o.view.now+pinFor
 	return ruling{changed: true, outcome: outcomePending, job: o.view.moveJob(x.rangeState)}
 }
 
@@ -222,7 +255,7 @@ func (o *Operator) ruleOnMerge(r *placementpb.PlacementRequest) ruling {
 	if why := o.view.mergeObstacle(x.rangeState, y.rangeState); why != "" {
 		return ruling{outcome: outcomeImpossible, message: why}
 	}
-	if size, limit := x.figures.bytes+y.figures.bytes, o.view.settings().GetRangeMaxBytes(); uint64(size) > limit && !o.view.paused() {
+	if size, limit := x.figures.bytes+y.figures.bytes, o.view.settings().GetRangeMaxBytes(); limit > 0 && uint64(size) > limit && !o.view.paused() {
 		return rejection(outcomeImpossible, "the merged range would have %d bytes and be split again; raise range-max-bytes (%d) or turn the planner off", size, limit)
 	}
 	row := o.table.edit(x)
@@ -235,21 +268,27 @@ func (o *Operator) ruleOnDrain(r *placementpb.PlacementRequest, found *findings)
 	switch m := o.view.records().Proposed.Get(r.NodeId); {
 	case m == nil:
 		return noSuchNode(r.NodeId)
-	case m.Draining:
+	case m.Draining && !r.DryRun:
 		return ruling{report: progress}
 	case r.Poll:
 		return rejection(outcomeCancelled, "the drain was cancelled")
 	case m.Role != roleVoter:
 		return rejection(outcomeImpossible, "node %s is a learner or is being removed", o.view.label(r.NodeId))
 	case found == nil:
-		return ruling{survey: func(s *snapshot) findings { return findings{obstacle: drainObstacle(s, r.NodeId)} }}
+		return ruling{survey: func(s *snapshot) findings { return surveyDrain(s, r.NodeId) }}
 	case found.obstacle != "":
 		return rejection(outcomeImpossible, "node %s cannot be drained: %s", o.view.label(r.NodeId), found.obstacle)
+	}
+	v, stop := consent(r, found)
+	switch {
+	case stop:
+		return v
 	case !quorumRegistered(o.view.meta.Desc, o.view.records().Proposed):
 		return ruling{retry: true}
 	}
 	o.proposeDraining(r.NodeId, true)
-	return ruling{changed: true, report: progress}
+	v.changed, v.report = true, progress
+	return v
 }
 
 func (o *Operator) ruleOnUndrain(nodeID uint64) ruling {
@@ -338,7 +377,7 @@ func (o *Operator) ruleOnCancelledMove(x *rangeEntry, jobs jobList) ruling {
 		return ruling{outcome: outcomeImpossible, message: why}
 	}
 	row := o.table.edit(x)
-	row.cancelled, row.pinnedUntil = true, o.view.now+pinFor
+	row.cancelled, row.goal, row.pinnedUntil = true, nil, o.view.now+pinFor
 	o.reconciler.abandonMove(x)
 	return ruling{changed: true}
 }

@@ -89,7 +89,7 @@ func (r *reconciler) forget(x *rangeEntry) {
 
 func (r *reconciler) orderMove(x *rangeEntry, o planner.Order) {
 	row := r.table.edit(x)
-	row.order, row.abort, row.cancelled = &o, false, false
+	row.order, row.cause, row.abort, row.cancelled = &o, o.Cause, false, false
 	g, load := x.group(false), x.figures.at(r.view.now).load
 	r.account(func() { r.view.layout.Order(&g, load) })
 	r.enqueue(x)
@@ -108,7 +108,7 @@ func (r *reconciler) enqueue(x *rangeEntry) {
 	if x.active || x.queued {
 		return
 	}
-	switch need := needOf(x.rangeState, r.view.layout, !r.view.paused()); {
+	switch need := r.view.needOf(x.rangeState); {
 	case need == needsNothing:
 	case need == needsWork || !r.counted():
 		r.push(x)
@@ -174,7 +174,7 @@ func (r *reconciler) plan(x *rangeEntry) bool {
 	case x.Merging || !r.counted():
 		return false
 	}
-	g := x.group(!r.view.paused())
+	g := r.view.plannable(x.rangeState)
 	change, wait := r.view.layout.Next(g)
 	if change == nil && !wait {
 		r.table.edit(x).order = nil

@@ -16,8 +16,9 @@ const (
 	needsDestination
 )
 
-func needOf(x *rangeState, layout planner.Layout, repair bool) need {
-	g := x.group(repair)
+// needOf returns what a range needs. One that must be cut first has no destination until then.
+func (v *view) needOf(x *rangeState) need {
+	g, layout := v.plannable(x), v.layout
 	switch {
 	case x.Intent == nil && layout.Steady(&g):
 		return needsNothing
@@ -86,12 +87,11 @@ func scanOn(s *snapshot) scan {
 			s.layout.Begin(&g, c) // the descriptor does not show it yet
 		}
 	}
-	repair := !s.paused()
 	for _, x := range s.ranges {
 		if x.active {
 			continue
 		}
-		switch needOf(x, s.layout, repair) {
+		switch s.needOf(x) {
 		case needsWork:
 			result.work = append(result.work, x.id())
 		case needsDestination:

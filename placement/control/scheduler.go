@@ -24,6 +24,8 @@ const (
 	maxLoadSplitOrders = 3
 	// patientSplitOrders is how many orders a rebalance waits for.
 	patientSplitOrders = 2
+	// A copy waits for patientCutOrders orders to cut its range, which then counts as uncuttable for uncuttableFor.
+	patientCutOrders, uncuttableFor = 3, 10 * planner.Minute
 )
 
 // scheduler has the planner run on snapshots, and starts what is still valid of each plan.
@@ -41,8 +43,8 @@ type scheduler struct {
 // plan is the result of a step.
 type plan struct {
 	actions []planner.Action
-	goals   map[uint64]*planner.Goal
-	trial   planner.Trial
+	// pursuing: some range had a goal.
+	pursuing bool
 	// unfinished: a rebalance has something to wait for. stoppedBy is why it must end.
 	unfinished bool
 	stoppedBy  string
@@ -60,9 +62,14 @@ func (p *scheduler) begin() work {
 	}}
 }
 
+// planFor runs the planner.
+func planFor(c *planner.Cluster) plan {
+	return plan{actions: planner.Plan(c), pursuing: slices.ContainsFunc(c.Ranges, func(r planner.Range) bool { return r.Goal != nil })}
+}
+
 func planOn(s *snapshot) plan {
 	if !s.rebalancing() {
-		return planFor(s, s.cluster(false))
+		return planFor(s.cluster(false))
 	}
 	obstacle := rebalanceObstacle(s)
 	if obstacle != "" && s.settings().GetPlannerOff() {
@@ -78,7 +85,7 @@ func planOn(s *snapshot) plan {
 		splitting := r.SplitOrdered && s.ranges[i].splitOrders.count <= patientSplitOrders
 		unfinished = unfinished || r.Merging || splitting || !r.Measured && s.layout.AllHeard(r.Desc)
 	}
-	result := planFor(s, c)
+	result := planFor(c)
 	result.unfinished = unfinished
 	return result
 }
@@ -96,12 +103,11 @@ func (p *scheduler) finish(s *snapshot, result plan) {
 		p.urgent, r.changed = true, true
 		return
 	}
-	v.goals, v.trial = result.goals, result.trial
 	// Starting an action edits ranges, so all are checked first.
 	for _, a := range slices.DeleteFunc(slices.Clone(result.actions), func(a planner.Action) bool { return !p.valid(s, a) }) {
 		p.start(p.table.get(s.ranges[a.Range].id()), a)
 	}
-	busy := len(result.actions) > 0 || len(result.goals) > 0 || len(r.active) > 0 || len(r.queue) > 0
+	busy := len(result.actions) > 0 || result.pursuing || len(r.active) > 0 || len(r.queue) > 0
 	if v.rebalancing() {
 		p.followRebalance(busy || result.unfinished || r.stale)
 	}
@@ -119,6 +125,9 @@ func (p *scheduler) finish(s *snapshot, result plan) {
 func (p *scheduler) valid(s *snapshot, a planner.Action) bool {
 	first, last := a.Range, a.Range
 	switch {
+	case a.Kind == planner.KindGoal: // It holds for as long as the span does.
+		x, then := p.table.get(s.ranges[a.Range].id()), s.ranges[a.Range]
+		return x != nil && x.Desc.Epoch == then.Desc.Epoch && x.goal == then.goal
 	case a.Kind == placementpb.PlacementJob_KIND_MERGE:
 		last++
 	case a.Reason == rangepb.MoveReason_MOVE_REASON_MERGE: // towards either neighbour
@@ -134,7 +143,12 @@ func (p *scheduler) valid(s *snapshot, a planner.Action) bool {
 func (p *scheduler) start(x *rangeEntry, a planner.Action) {
 	switch a.Kind {
 	case placementpb.PlacementJob_KIND_SPLIT:
-		p.orderSplit(x, a.Reason == rangepb.MoveReason_MOVE_REASON_LOAD, a.Parts)
+		p.orderSplit(x, a.Split)
+	case planner.KindGoal:
+		row := p.table.edit(x)
+		if row.goal = a.Goal; a.Goal.IsByLoad() {
+			row.bytesAtSpread = row.figures.bytes
+		}
 	case placementpb.PlacementJob_KIND_MERGE:
 		p.host.StartMerge(x.id())
 	case placementpb.PlacementJob_KIND_MOVE:
@@ -147,7 +161,7 @@ func (p *scheduler) start(x *rangeEntry, a planner.Action) {
 }
 
 // orderSplit has a live voter of a range choose a boundary.
-func (p *scheduler) orderSplit(x *rangeEntry, byLoad bool, parts int) {
+func (p *scheduler) orderSplit(x *rangeEntry, split planner.Split) {
 	var live []uint64
 	for _, replica := range x.Desc.Voters() {
 		if p.view.member(replica.NodeId).Heard {
@@ -158,19 +172,24 @@ func (p *scheduler) orderSplit(x *rangeEntry, byLoad bool, parts int) {
 	if fit := slices.DeleteFunc(slices.Clone(live), func(id uint64) bool { return p.view.member(id).Unfit }); len(fit) > 0 {
 		live = fit
 	}
-	o := &p.table.edit(x).splitOrders
-	o.parts = parts
-	if p.host.OrderSplit(x.id(), live, byLoad, parts) {
-		o.byLoad = byLoad
-		switch {
-		case !byLoad:
-		case p.view.now > o.again+loadMemory: // the earlier orders were for another load
-			o.count = 0
-		default:
-			o.count = min(o.count, maxLoadSplitOrders)
-		}
-		o.count, o.again = min(o.count+1, maxSplitOrders), p.view.now+firstSplitPause<<o.count
+	order := &placementpb.SplitOrder{
+		RangeId: x.id(), Key: split.Key, LeftShare: float32(split.Share), ByLoad: split.ByLoad, KeepTransactions: split.KeepTransactions, Trim: split.Trim,
 	}
+	if !p.host.OrderSplit(order, live) {
+		return
+	}
+	o := &p.table.edit(x).splitOrders
+	switch {
+	case split.ByLoad != o.last.ByLoad || split.Trim != o.last.Trim || split.Key != nil:
+		o.count = 0 // A given key fails only while the range is busy.
+	case !split.ByLoad:
+	case p.view.now > o.again+loadMemory: // the earlier orders were for another load
+		o.count = 0
+	default:
+		o.count = min(o.count, maxLoadSplitOrders)
+	}
+	o.count, o.again = min(o.count+1, maxSplitOrders), p.view.now+firstSplitPause<<o.count
+	o.last, o.requested = split, false
 }
 
 // followRebalance ends a rebalance when nothing is left to do, or has what is left estimated.

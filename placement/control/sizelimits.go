@@ -7,13 +7,13 @@ import (
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
-// This file lowers the size at which a range splits, for the sake of its snapshots.
+// This file limits the size of a range for the sake of its snapshots. Nothing else does, unless range-max-bytes is set.
 
 const (
-	// missedBytes replaces the default size for a range of which an absent member has missed one part in missedShare. The member is then
-	// about to need a snapshot, whose size bounds the pause of the range if its quorum needs that member.
+	// A range is cut into pieces once a member that is away has missed one part in missedShare of it, or of mostReplayed. The member is
+	// then about to need a snapshot, whose size bounds the pause of the range if its quorum needs that member.
 	// A range that has missed less is not split, because its new part would need a snapshot in place of a cheaper replay.
-	missedBytes, missedShare = 512 << 20, 4
+	missedShare, mostReplayed = 4, 4 << 30
 	// fittingRanges bounds the splits for free disk space, which would otherwise cut a large and nearly full volume into
 	// hundreds of thousands of ranges. A member gets at most twice as many on average.
 	fittingRanges = 128
@@ -35,9 +35,8 @@ func (f *rangeFigures) refused(now planner.Millis) bool {
 	return now < f.refusedUntil && f.mostBytes > f.refusedAbove
 }
 
-// sizeLimits returns a function that gives the size above which a range splits, from its current figures.
-// setting is range-max-bytes, and replicas the target of each range.
-func (s *snapshot) sizeLimits(setting int64, replicas int) func(*rangeState, rangeFigures) int64 {
+// sizeLimits returns a function that gives planner.Range.MaxBytes, from a range's current figures.
+func (s *snapshot) sizeLimits() func(*rangeState, rangeFigures) int64 {
 	// takes has the size of range whose snapshots each member that stays can take, and tightest the least of them.
 	takes, tightest, down := map[uint64]int64{}, int64(math.MaxInt64), map[uint64]bool{}
 	for _, m := range s.members {
@@ -51,12 +50,7 @@ func (s *snapshot) sizeLimits(setting int64, replicas int) func(*rangeState, ran
 	for _, x := range s.ranges {
 		heldBytes += x.figures.bytes * int64(len(x.Desc.Replicas)) / int64(max(len(s.members), 1))
 	}
-	isDefault := s.records().Committed.GetHeader().GetSettings().GetRangeMaxBytes() == 0
 	return func(x *rangeState, f rangeFigures) int64 {
-		limit, snapshotSoon := setting, missedShare*f.missed > float64(f.bytes)
-		if snapshotSoon && isDefault {
-			limit = min(limit, missedBytes)
-		}
 		fits, absent := int64(math.MaxInt64), false
 		for _, r := range x.Desc.Replicas {
 			if bytes, stays := takes[r.NodeId]; stays {
@@ -64,12 +58,17 @@ func (s *snapshot) sizeLimits(setting int64, replicas int) func(*rangeState, ran
 			}
 			absent = absent || down[r.NodeId]
 		}
-		if len(x.Desc.Replicas) < replicas { // any member may be the next to get it
+		if len(x.Desc.Replicas) < s.layout.For(x.Desc).Replicas() { // any member may be the next to get it
 			fits = tightest
 		}
-		if len(takes) < 2 || absent && !snapshotSoon { // nobody sends a snapshot, or a replay is cheaper
+		snapshotSoon := missedShare*f.missed > float64(min(f.bytes, mostReplayed))
+		switch limit := max(fits, heldBytes/fittingRanges); {
+		case len(takes) < 2 || absent && !snapshotSoon: // nobody sends a snapshot, or a replay is cheaper
+			return 0
+		case absent:
+			return min(limit, planner.PieceBytes)
+		default:
 			return limit
 		}
-		return min(limit, max(fits, heldBytes/fittingRanges))
 	}
 }

@@ -28,7 +28,7 @@ func newSnapshot(v *view, table *rangeTable) *snapshot {
 
 // prepare does the part of taking a snapshot that needs no lock.
 func (s *snapshot) prepare() {
-	s.layout = planner.RangeLayout(s.members, s.replicas).WithCopysets(s.copysets(false))
+	s.layout = s.layoutOf(s.members)
 	slices.SortFunc(s.ranges, func(x, y *rangeState) int { return bytes.Compare(x.Desc.Start, y.Desc.Start) })
 }
 
@@ -48,10 +48,9 @@ func (s *snapshot) mergeRequested(i int) bool {
 func (s *snapshot) cluster(thorough bool) *planner.Cluster {
 	settings := s.settings()
 	c := &planner.Cluster{
-		Members: slices.Clone(s.members), Replicas: s.replicaTarget(s.records().Committed), Ranges: make([]planner.Range, len(s.ranges)),
+		Members: slices.Clone(s.members), Replicas: s.replicaTarget(s.records().Committed), Rules: s.records().Committed.Rules(), Ranges: make([]planner.Range, len(s.ranges)),
 		MaxBytes: int64(settings.GetRangeMaxBytes()), MergeAfter: milliseconds(settings.GetMergeAfterMs()),
-		Paused: s.paused() && !thorough, Thorough: thorough, Copysets: s.copysets(thorough),
-		Now: s.now, Trial: s.trial, Crossings: s.crossings,
+		Paused: s.paused() && !thorough, Thorough: thorough, Upgrading: s.records().Version < placementpb.MaxVersion,
 	}
 	for i := range c.Members {
 		m := &c.Members[i]
@@ -63,44 +62,31 @@ func (s *snapshot) cluster(thorough bool) *planner.Cluster {
 		}
 	}
 	// Every replica has its part of the reads. Splits and moves spread them only over further members.
-	readShare := 0.0
-	if s.now < s.readsCountUntil && len(c.Members) > c.Replicas {
-		readShare = 1 / float64(c.Replicas)
-	}
-	sizeLimit := s.sizeLimits(c.MaxBytes, c.Replicas)
+	readsCount, sizeLimit := s.now < s.readsCountUntil, s.sizeLimits()
 	for i, x := range s.ranges {
 		f := x.figures.at(s.now)
-		writes, reads := f.work()
+		work := f.load
+		if replicas := s.layout.For(x.Desc).Replicas(); readsCount && len(c.Members) > replicas {
+			work += f.readLoad / float64(replicas)
+		}
 		c.Ranges[i] = planner.Range{
-			Group: x.group(!c.Paused), Load: f.load + readShare*f.readLoad, LoadAtMove: x.loadAtMove, Indivisible: x.indivisible(), Leader: f.leader,
-			Rate: writes + reads, DividedAt: x.dividedAt, MaxBytes: sizeLimit(x, f), Refused: f.refused(s.now),
-			Calm: s.now - f.busyAt, Sized: f.sized, Measured: f.epoch == x.Desc.Epoch,
+			Group: x.toCopy(!c.Paused, s.now), Load: work, LoadAtMove: x.loadAtMove, BytesAtSpread: x.bytesAtSpread, Leader: f.leader,
+			Indivisible: x.indivisible(), Uncuttable: x.uncuttable(s.now), EvenlyLoaded: f.evenOn != 0, Divided: x.divided,
+			MaxBytes: sizeLimit(x, f), Refused: f.refused(s.now),
+			Calm: s.now - f.busyAt, Fresh: f.changedAt != 0 && s.now < f.changedAt+freshFor, Sized: f.sized, Measured: f.epoch == x.Desc.Epoch,
 			Overloaded: s.overloaded(x), SplitOrdered: s.now < x.splitOrders.again, Pinned: s.now < x.pinnedUntil, StartPinned: x.StartPinned,
-			MergeRequested: s.mergeRequested(i), Merging: x.Merging, MergeDeferred: s.now < x.mergeBackoff.until, Goal: s.goal(x),
+			MergeRequested: s.mergeRequested(i), Merging: x.Merging, MergeDeferred: s.now < x.mergeBackoff.until,
 		}
 	}
 	return c
 }
 
-// inheritFor outlasts the plan that was running when a range split.
-const inheritFor = 3 * planner.Second
-
-// goal returns the goal of a range, or nil. The right half of a split inherits that of the left.
-func (s *snapshot) goal(x *rangeState) *planner.Goal {
-	if goal := s.goals[x.id()]; goal != nil || s.now-x.splitAt > inheritFor {
-		return goal
-	}
-	return s.goals[x.splitFrom]
-}
-
 // forecast returns the work that a rebalance has left, in the remaining ranges and bytes of a job.
 func (s *snapshot) forecast() *placementpb.PlacementJob {
-	left := &placementpb.PlacementJob{}
-	for _, job := range planner.Forecast(s.cluster(true)) {
-		left.RemainingRanges++
-		if job.TargetNodeId != 0 {
-			left.RemainingBytes += job.RemainingBytes
-		}
+	jobs, _ := planner.Forecast(s.cluster(true))
+	left := workOf(jobs)
+	for _, x := range s.ranges {
+		left.RemainingBytes -= min(left.RemainingBytes, uint64(s.sentBytes(x)))
 	}
 	return left
 }

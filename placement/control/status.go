@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/hawser-kv/hawser/internal/capacity/rangesize"
 	"github.com/hawser-kv/hawser/placement/planner"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -30,8 +29,8 @@ func (l jobList) get(id string) *placementpb.PlacementJob {
 // status returns the planner's view of the cluster, with the proposed settings.
 func (s *snapshot) status(withRanges bool) *placementpb.PlacementStatus {
 	proposed := s.records().Proposed
-	status := &placementpb.PlacementStatus{Replicas: uint32(s.replicaTarget(proposed)), Settings: rangesize.Settings(proposed, s.replicaTarget(proposed)), Jobs: s.jobs()}
-	status.Bottleneck = s.bottleneck()
+	status := &placementpb.PlacementStatus{Replicas: uint32(s.replicaTarget(proposed)), Settings: proposed.GetHeader().GetSettings().WithDefaults(), Jobs: s.jobs()}
+	status.Bottleneck, status.Rules, status.Settings.Rules = s.bottleneck(), s.ruleStatuses(), nil
 	status.Settings.AskedReplicas = cmp.Or(status.Settings.AskedReplicas, new(uint32(s.cfg.AskedReplicas)))
 	stores := map[uint64]*placementpb.StoreStatus{}
 	for _, m := range s.members {
@@ -50,12 +49,21 @@ func (s *snapshot) status(withRanges bool) *placementpb.PlacementStatus {
 	for _, x := range s.ranges {
 		f := &x.figures
 		status.Bytes += uint64(f.bytes)
-		if withRanges {
+		if !f.sized {
+			status.UnsizedRanges++
+		} else if withRanges {
 			status.Ranges = append(status.Ranges, s.stats(x))
 		}
 		for _, replica := range x.Desc.Replicas {
-			if view := stores[replica.NodeId]; view != nil {
-				view.Replicas, view.Bytes, view.WritesPerSecond = view.Replicas+1, view.Bytes+uint64(f.bytes), view.WritesPerSecond+f.writes
+			view := stores[replica.NodeId]
+			if view == nil {
+				continue
+			}
+			view.Replicas++
+			if s.member(replica.NodeId).Role.Votes() && x.lackingBytes(replica) > 0 {
+				view.IncomingBytes += uint64(f.bytes)
+			} else {
+				view.Bytes, view.WritesPerSecond = view.Bytes+uint64(f.bytes), view.WritesPerSecond+f.writes
 			}
 		}
 		for _, id := range x.corrupt {
@@ -123,9 +131,10 @@ func (s *snapshot) rebalanceJob(left *placementpb.PlacementJob) *placementpb.Pla
 // Ranges that have too few are part of the members' jobs.
 func (s *snapshot) shrinkJob() *placementpb.PlacementJob {
 	job := &placementpb.PlacementJob{Id: "resize", Kind: placementpb.PlacementJob_KIND_RESIZE, Reason: rangepb.MoveReason_MOVE_REASON_REPLICA_TARGET}
-	target := s.replicaTarget(s.records().Proposed)
+	proposed := s.records().Proposed
+	layout := planner.RangeLayout(s.members, s.replicaTarget(proposed)).WithRules(proposed.Rules())
 	for _, x := range s.ranges {
-		if incoming, _ := x.Desc.Move(); incoming == nil && len(x.Desc.Replicas) > target {
+		if incoming, _ := x.Desc.Move(); incoming == nil && len(x.Desc.Replicas) > layout.For(x.Desc).Replicas() {
 			job.RemainingRanges++
 		}
 	}
@@ -143,19 +152,31 @@ func (s *snapshot) evacuation(name string, kind placementpb.PlacementJob_Kind, r
 			continue
 		}
 		job.RemainingRanges++
-		job.RemainingBytes += uint64(x.figures.bytes)
+		if move := s.moveJob(x); move.GetNodeId() == nodeID {
+			job.RemainingBytes += move.RemainingBytes
+		} else {
+			job.RemainingBytes += uint64(x.figures.bytes)
+		}
 		switch {
 		case job.Blocked != "":
 		case !s.hasQuorum(x.Desc):
 			job.Blocked = fmt.Sprintf("range %d has lost its quorum", x.id())
-		case !x.active && len(x.Desc.Replicas) <= s.layout.Voters() && s.layout.Destination(new(x.group(false)), nodeID) == nil:
-			job.Blocked = fmt.Sprintf("no other live node has room for range %d%s; add a node", x.id(), s.exceptUnfit())
+		case !x.active && len(x.Desc.Replicas) <= s.layout.For(x.Desc).Voters() && !s.layout.HasDestination(x.toCopy(false, s.now), nodeID):
+			job.Blocked = fmt.Sprintf("no other live node has room for range %d%s%s; add a node", x.id(), s.underRule(x), s.exceptUnfit())
 		}
 	}
 	if job.RemainingRanges == 0 {
 		return nil
 	}
 	return job
+}
+
+// underRule qualifies the statement that no node can take a range.
+func (v *view) underRule(x *rangeState) string {
+	if rule := v.layout.RuleFor(x.Desc.Start); rule.HasLabels() {
+		return " under rule " + rule.Name
+	}
+	return ""
 }
 
 // moveJob returns the move of a range that is ordered or in progress, or nil.
@@ -167,13 +188,14 @@ func (v *view) moveJob(x *rangeState) *placementpb.PlacementJob {
 	}
 	job := &placementpb.PlacementJob{
 		Id: moveJobID(x), Kind: placementpb.PlacementJob_KIND_MOVE, RangeId: x.id(), NodeId: from, TargetNodeId: to,
-		RemainingBytes: uint64(g.Bytes), RemainingRanges: 1,
+		RemainingBytes: uint64(g.Bytes), TotalBytes: uint64(g.Bytes), RemainingRanges: 1,
 	}
 	if incoming, _ := x.Desc.Move(); incoming == nil {
 		job.Reason = g.Order.Reason
-	} else if job.Reason = incoming.Reason; !incoming.Learner {
-		job.RemainingBytes = 0
+	} else {
+		job.Reason, job.RemainingBytes = incoming.Reason, uint64(x.lackingBytes(incoming))
 	}
+	job.Detail = v.moveDetail(x, from, job.Reason)
 	switch target := v.member(to); {
 	case !v.hasQuorum(x.Desc):
 		job.Blocked = fmt.Sprintf("range %d has lost its quorum", x.id())

@@ -34,8 +34,12 @@ type rangeState struct {
 	active bool
 	// caughtUp are the nodes whose learners had caught up at the last report.
 	caughtUp []uint64
-	// loadAtMove is planner.Range.LoadAtMove.
-	loadAtMove float64
+	// goal, loadAtMove, bytesAtSpread and divided are as in planner.Range. cause is that of the last order.
+	goal          *planner.Goal
+	loadAtMove    float64
+	bytesAtSpread int64
+	divided       bool
+	cause         planner.Cause
 	// corrupt are the ids of listed replicas that their nodes have reported corrupt.
 	corrupt []uint64
 	// order is a move that the descriptor does not show yet, and abort gives up the one that
@@ -48,20 +52,15 @@ type rangeState struct {
 	pinnedUntil  planner.Millis
 	splitOrders  splitOrders
 	mergeBackoff mergeBackoff
-	// splitFrom is the range from which it was split at splitAt, or 0.
-	splitFrom uint64
-	splitAt   planner.Millis
-	// dividedAt is planner.Range.DividedAt.
-	dividedAt planner.Millis
 }
 
 // splitOrders records the orders to split a range at its current epoch.
 type splitOrders struct {
-	count  int
-	again  planner.Millis
-	byLoad bool
-	// parts is planner.Action.Parts of the last one.
-	parts int
+	count int
+	again planner.Millis
+	// last is the newest one. requested: an operator has asked for it.
+	last      planner.Split
+	requested bool
 }
 
 // mergeBackoff delays the next attempt to merge a range with its right neighbour.
@@ -71,7 +70,25 @@ func (x *rangeState) id() uint64 { return x.Desc.RangeId }
 
 // indivisible reports whether splits by load have failed, or several orders have led to nothing.
 func (x *rangeState) indivisible() bool {
-	return x.figures.indivisible.reason != placementpb.Indivisible_INDIVISIBLE_UNSPECIFIED || x.splitOrders.count > maxLoadSplitOrders
+	return x.figures.indivisible.reason != placementpb.Indivisible_INDIVISIBLE_UNSPECIFIED || x.splitOrders.last.ByLoad && x.splitOrders.count > maxLoadSplitOrders
+}
+
+// uncuttable reports whether several orders to split the range by size have lately led to nothing.
+func (x *rangeState) uncuttable(now planner.Millis) bool {
+	o := &x.splitOrders
+	return !o.last.ByLoad && o.count > patientCutOrders && now < o.again+uncuttableFor
+}
+
+func (x *rangeState) hasCaughtUp(nodeID uint64) bool { return slices.Contains(x.caughtUp, nodeID) }
+
+// plannable describes a range to the planner as it may be worked on now.
+func (v *view) plannable(x *rangeState) planner.Group { return x.toCopy(!v.paused(), v.now) }
+
+// toCopy is group with what decides how the range is copied.
+func (x *rangeState) toCopy(repair bool, now planner.Millis) planner.Group {
+	g := x.group(repair)
+	g.Goal, g.Uncut = x.goal, g.Bytes > planner.PieceBytes && !x.uncuttable(now)
+	return g
 }
 
 // busy reports that the range is being reconfigured.

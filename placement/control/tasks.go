@@ -1,5 +1,7 @@
 package control
 
+import "github.com/hawser-kv/hawser/proto/placementpb"
+
 // maxQueued bounds the requests that wait for a task. Beyond it they are refused as NOT_SERVING,
 // and their nodes retry.
 const maxQueued = 256
@@ -99,6 +101,11 @@ type findings struct {
 	quorumLost bool
 	// holdings are those of the member that is to be removed.
 	holdings holdings
+	// preview is what the request would come to, and risks are what it needs consent for.
+	preview *placementpb.Preview
+	risks   []*placementpb.Risk
+	// goals are those that the request is to set.
+	goals []plannedGoal
 }
 
 // survey has a request decided again with its findings, or with nil if they are out of date by then.

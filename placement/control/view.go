@@ -4,7 +4,6 @@ import (
 	"math"
 	"slices"
 
-	"github.com/hawser-kv/hawser/internal/capacity/rangesize"
 	"github.com/hawser-kv/hawser/placement/planner"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -26,14 +25,18 @@ type view struct {
 	// Liveness is what the meta group's leader hears, and in a compact group also what Presence does.
 	members []planner.Member
 	layout  planner.Layout
-	// generation, replicas and wasPaused are as of that Reconcile too.
+	// generation, version, rules, replicas and wasPaused are as of that Reconcile too.
 	generation uint64
+	version    placementpb.Version
+	rules      *placementpb.Rules
 	replicas   int
 	wasPaused  bool
 	stores     map[uint64]store
 	// meta describes the meta group like a range. Its Desc is nil before the first Reconcile.
 	meta     planner.Group
 	metaBusy bool
+	// metaLeader is the sequencer's node.
+	metaLeader uint64
 	// compactMeta says that the group is compact (compactmeta.go).
 	compactMeta bool
 
@@ -43,11 +46,6 @@ type view struct {
 	shortOfCPUUntil planner.Millis
 
 	rebalance rebalance
-	// goals are those of the last plan, by range. The map is immutable.
-	goals map[uint64]*planner.Goal
-	// trial is that after the last plan, and crossings is planner.Cluster.Crossings.
-	trial     planner.Trial
-	crossings uint64
 }
 
 // rebalance is the state of the newest request to rebalance.
@@ -67,8 +65,12 @@ func (v *view) setRebalance(r rebalance) {
 }
 
 func (v *view) settings() *placementpb.Settings {
-	members := v.records().Committed
-	return rangesize.Settings(members, v.replicaTarget(members))
+	return v.records().Committed.GetHeader().GetSettings().WithDefaults()
+}
+
+// layoutOf returns the layout of the ranges among some members.
+func (v *view) layoutOf(members []planner.Member) planner.Layout {
+	return planner.RangeLayout(members, v.replicas).WithRules(v.rules).WithJointMoves(v.version >= placementpb.RulesVersion)
 }
 
 func milliseconds(n uint64) planner.Millis {
@@ -112,7 +114,7 @@ func (v *view) observe(list *placementpb.NodeList, progress []*rangepb.ReplicaPr
 	presence.answering = presence.answering[:0]
 	for i, n := range list.Nodes {
 		m := &members[i]
-		*m = planner.Member{NodeID: n.NodeId, Role: n.Role, Zone: n.Zone, Draining: n.Draining, Down: !n.Started()}
+		*m = planner.Member{NodeID: n.NodeId, Role: n.Role, Zone: n.Zone, Node: n, Draining: n.Draining, Down: !n.Started()}
 		if v.compactMeta && n.Started() {
 			m.Heard, m.Down = presence.of(n.NodeId)
 		}
@@ -122,6 +124,9 @@ func (v *view) observe(list *placementpb.NodeList, progress []*rangepb.ReplicaPr
 			continue
 		}
 		p := progress[at]
+		if p.Leader {
+			v.metaLeader = n.NodeId
+		}
 		if p.Heard && !p.Late {
 			presence.answering = append(presence.answering, n.NodeId)
 		}
@@ -153,18 +158,17 @@ func (v *view) observe(list *placementpb.NodeList, progress []*rangepb.ReplicaPr
 	if same && v.current() {
 		return false
 	}
-	if v.generation != list.Generation() {
-		v.goals = nil
-	}
-	v.generation, v.replicas, v.wasPaused = list.Generation(), v.replicaTarget(list), paused
-	v.members, v.layout = members, planner.RangeLayout(members, v.replicas).WithCopysets(v.copysets(false))
+	v.generation, v.version, v.rules = list.Generation(), v.records().Version, list.Rules()
+	v.replicas, v.wasPaused = v.replicaTarget(list), paused
+	v.members, v.layout = members, v.layoutOf(members)
 	v.changes++
 	return true
 }
 
-// current reports whether the last Reconcile saw the committed members and settings.
+// current reports whether the last Reconcile saw the committed members, settings and version.
 func (v *view) current() bool {
-	return v.generation == v.records().Committed.Generation() && v.wasPaused == v.paused()
+	records := v.records()
+	return v.generation == records.Committed.Generation() && v.version == records.Version && v.wasPaused == v.paused()
 }
 
 // unchangedSince reports whether what was derived from a snapshot's members and settings still holds.

@@ -2,200 +2,126 @@ package planner
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
-// Balancing lowers one measure of the whole cluster: the sum over members of the squares of
-// their bytes and of their load, each relative to the mean. Every move lowers it, so moves
-// cannot form a cycle while sizes and loads stand still. The margins below absorb their noise.
 const (
-	// hysteresis: two members must differ by this many times the weight of the range. At 1 a
-	// move would only swap their places.
-	hysteresis = 1.5
-	// Two members are balanced if they differ by less than these fractions of the mean.
-	bytesTolerance = 0.05
-	loadTolerance  = 0.25
-	// Differences below minLoadGap, or below the split size divided by minBytesDivisor, are
-	// not worth a move.
-	minLoadGap      = 200
-	minBytesDivisor = 4
-	// minLoadScale keeps the load of a nearly idle cluster from outweighing its bytes. Both minimums
-	// of load give way to minHotLoad while a member is busy.
-	minLoadScale = 1000
-	// shortlist is how many of the emptiest members are tried, in the source's zone and
-	// elsewhere. It exceeds the replicas of a range.
-	shortlist = 8
+	// A draft for balance must leave at most keptUnevenness, so that drafts end and noise moves nothing.
+	keptUnevenness = 0.7
+	// One set or seam less is worth copying seamPrice times what a member holds. With more than
+	// pricedSets that falls, since a long line of sets is expensive to shift.
+	seamPrice, pricedSets = 0.5, 3
 )
 
-type balancer struct {
-	*step
-	// held are the ranges that may leave each member, by its index.
-	held [][]int32
-	// all and zones are the means over the members that have room for an average range.
-	all   mean
-	zones map[string]mean
-	// Sizes and loads are divided by the scales. The gaps are the smallest that justify a move.
-	bytesScale, loadScale, bytesGap, loadGap float64
-	// loadFloor is the least that loadGap can be.
-	loadFloor float64
+// rated is a draft with its rating.
+type rated struct {
+	*draft
+	rating
 }
 
-type mean struct{ bytes, load, members float64 }
-
-func (a mean) with(m *Member) mean {
-	n := a.members + 1
-	return mean{a.bytes + (float64(m.Bytes)-a.bytes)/n, a.load + (m.Load-a.load)/n, n}
-}
-
-func newBalancer(s *step) *balancer {
-	b := &balancer{step: s, zones: map[string]mean{}}
-	var bytes, replicas int64
-	for _, m := range s.layout.members {
-		bytes, replicas = bytes+m.Bytes, replicas+int64(m.Replicas)
+// balance visits the goals of the best draft, if the class needs one and that is an improvement.
+func (c *class) balance(visit func(index int, goal *Goal)) {
+	now := c.present.rate()
+	if now.strays == 0 && now.even && !c.isScattered(now) {
+		return
 	}
-	for i := range s.layout.members {
-		if m := &s.layout.members[i]; m.accepts() && m.Room > bytes/max(replicas, 1) {
-			b.all, b.zones[m.Zone] = b.all.with(m), b.zones[m.Zone].with(m)
+	drafts := []*draft{c.shifted()}
+	if sets := c.fewestSets(); len(sets) > 0 {
+		drafts = append(drafts, c.regrouped(sets), c.linedUp(sets))
+	}
+	var better []rated
+	for _, d := range drafts {
+		if r := d.rate(); c.improves(now, r) {
+			better = append(better, rated{d, r})
 		}
 	}
-	b.bytesScale, b.loadScale, b.loadFloor = max(b.all.bytes, 1), max(b.all.load, minLoadScale), minLoadGap
-	if s.heat.busy {
-		b.loadScale, b.loadFloor = max(b.all.load, minHotLoad), minHotLoad
-	}
-	b.bytesGap, b.loadGap = bytesTolerance*b.all.bytes, max(s.heat.tolerance()*loadTolerance*b.all.load, b.loadFloor)
-	if !s.Thorough {
-		b.bytesGap = max(b.bytesGap, float64(s.MaxBytes/minBytesDivisor))
-	}
-	return b
-}
-
-// ranges returns the ranges that may leave a member. A balanced cluster never needs the index.
-func (b *balancer) ranges(m *Member) []int32 {
-	if b.held == nil {
-		b.held = make([][]int32, len(b.Members))
-		for i := range b.Ranges {
-			if b.movable(i) {
-				for _, r := range b.Ranges[i].Desc.Replicas {
-					at := b.layout.index[r.NodeId]
-					b.held[at] = append(b.held[at], int32(i))
-				}
-			}
-		}
-	}
-	return b.held[b.layout.index[m.NodeID]]
-}
-
-// run relieves the fullest member until none can be relieved. With copysets it only makes room,
-// because goals (goals.go) do the balancing.
-func (b *balancer) run() {
-	var sources []*Member
-	for i := range b.layout.members {
-		if m := &b.layout.members[i]; m.accepts() {
-			sources = append(sources, m)
-		}
-	}
-	for len(sources) > 0 && !b.saturated() {
-		from := slices.MaxFunc(sources, func(x, y *Member) int {
-			return cmp.Or(count(x.Excess > 0)-count(y.Excess > 0), cmp.Compare(b.fullness(x), b.fullness(y)))
-		})
-		if !b.makeRoom(from) && (b.repairing || b.awaitsSplits() || b.layout.copysets || !b.relieve(from)) {
-			sources = slices.DeleteFunc(sources, func(m *Member) bool { return m == from })
-		}
+	if len(better) > 0 {
+		slices.MinFunc(better, c.compare).goalsOf(c.cause(now), visit)
 	}
 }
 
-func (b *balancer) fullness(m *Member) float64 {
-	return float64(m.Bytes)/b.bytesScale + m.Load/b.loadScale
+// isScattered reports whether a layout should be made simpler for that reason alone: it has more spans than members, or so many sets that any few
+// failures would stop some range. A small cluster has that anyway.
+func (c *class) isScattered(r rating) bool {
+	members := len(c.takers)
+	manySets := members > 2*c.layout.voters+1 && r.sets > 2*members
+	return c.measure == byBytes && !c.Upgrading && (r.seams >= members || manySets)
 }
 
-// targets returns the members that could receive from a source, emptiest first.
-func (b *balancer) targets(from *Member, wanted func(*Member) bool) (targets []*Member) {
-	for i := range b.layout.members {
-		if m := &b.layout.members[i]; m != from && m.accepts() && m.Room > 0 && wanted(m) && b.canReceive(m) {
-			targets = append(targets, m)
-		}
-	}
-	slices.SortStableFunc(targets, func(x, y *Member) int { return cmp.Compare(b.fullness(x), b.fullness(y)) })
-	var taken [2]int
-	return slices.DeleteFunc(targets, func(m *Member) bool {
-		n := &taken[count(m.Zone == from.Zone)]
-		*n++
-		return *n > shortlist
-	})
-}
-
-// makeRoom moves the largest possible range off a member that is running out of space.
-func (b *balancer) makeRoom(from *Member) bool {
-	if from.Excess <= 0 {
-		return false
-	}
-	for _, to := range b.targets(from, func(*Member) bool { return true }) {
-		if i := b.choose(from, to, func(r *Range) float64 { return float64(r.Bytes) }); i >= 0 {
-			b.move(i, from, to, rangepb.MoveReason_MOVE_REASON_DISK_SPACE)
-			return true
-		}
-	}
-	return false
-}
-
-// gaps reports in which respects a move between two members is justified. It must cross the
-// mean, or the same bytes would move twice.
-func (b *balancer) gaps(from, to *Member) (bytes, load bool) {
-	mean := b.all
-	if from.Zone == to.Zone {
-		mean = b.zones[from.Zone]
-	}
-	return float64(from.Bytes-to.Bytes) > b.bytesGap && float64(from.Bytes) > mean.bytes && float64(to.Bytes) < mean.bytes,
-		from.Load-to.Load > b.loadGap && from.Load > mean.load && to.Load < mean.load && !overloads(from.Peak, to.Peak)
-}
-
-// relieve makes the best move from a member to the emptiest member that has one.
-func (b *balancer) relieve(from *Member) bool {
-	for _, to := range b.targets(from, func(m *Member) bool { bytes, load := b.gaps(from, m); return bytes || load }) {
-		byBytes, byLoad := b.gaps(from, to)
-		bytesGap, loadGap := float64(from.Bytes-to.Bytes)/b.bytesScale, (from.Load-to.Load)/b.loadScale
-		gains := func(r *Range) (bytes, load float64) {
-			bytes, load = float64(r.weight())/b.bytesScale, r.Load/b.loadScale
-			return bytes * (bytesGap - hysteresis*bytes), load * (loadGap - hysteresis*load)
-		}
-		i := b.choose(from, to, func(r *Range) float64 {
-			if bytes, load := gains(r); byBytes && bytes > 0 || byLoad && load > 0 && !b.heat.bulky(r) {
-				return b.heat.worth(r, bytes, load)
-			}
-			return 0
-		})
-		if i < 0 {
-			continue
-		}
-		reason := rangepb.MoveReason_MOVE_REASON_BYTES
-		if bytes, load := gains(&b.Ranges[i]); !byBytes || byLoad && load > bytes {
-			reason = rangepb.MoveReason_MOVE_REASON_LOAD
-		}
-		b.move(i, from, to, reason)
+// improves reports whether a draft is worth its moves. Each case lowers one quantity and raises no earlier one, so drafts form no cycle.
+func (c *class) improves(now, r rating) bool {
+	switch {
+	case now.strays > 0 || r.strays > 0:
+		return r.strays == 0
+	case !now.even && (r.even || r.unevenness < keptUnevenness*now.unevenness):
 		return true
 	}
-	return false
+	return c.isScattered(now) && r.sets+r.seams < now.sets+now.seams && (r.even || r.unevenness <= now.unevenness)
 }
 
-// choose returns the range with the highest positive score that may move between two members,
-// or -1. A move never puts more of a range into one zone.
-func (b *balancer) choose(from, to *Member, score func(*Range) float64) int {
-	best, bestScore := -1, 0.0
-	for _, i := range b.ranges(from) {
-		r := &b.Ranges[i]
-		if !b.free[i] || r.Bytes > to.Room || from.Excess <= 0 && (!b.canSend(r) || b.sharesRoute(r, to)) {
-			continue
-		}
-		if s := score(r); s > bestScore && r.Desc.ReplicaOn(to.NodeID) == nil && b.keepsZones(r.Desc, from, to) {
-			best, bestScore = int(i), s
+// compare puts the better of two drafts first. An even one beats any other, and a simple one a scattered one. The cost decides among those that are about as even.
+func (c *class) compare(a, b rated) int {
+	muchEvener := func(x, y rated) int { return count(!y.even && x.unevenness < keptUnevenness*y.unevenness) }
+	return cmp.Or(
+		count(b.even)-count(a.even),
+		muchEvener(b, a)-muchEvener(a, b),
+		count(c.isScattered(a.rating))-count(c.isScattered(b.rating)),
+		cmp.Compare(c.cost(a.rating), c.cost(b.rating)),
+	)
+}
+
+// cost is what a draft copies, in members, plus a price for each set and seam. Over full links only the copies count.
+func (c *class) cost(r rating) float64 {
+	sets := float64(len(c.takers)) / float64(c.layout.voters)
+	price := seamPrice * min(pricedSets/sets, 1)
+	if c.Upgrading || c.measure == byLoad && c.heat.linkFull {
+		price = 0
+	}
+	return r.copied/(c.bytes/sets) + price*float64(r.sets+r.seams)
+}
+
+// cause says why the class is drafted, by the most urgent of its faults.
+func (c *class) cause(now rating) Cause {
+	for _, s := range c.present.segments {
+		if !c.allows(&s.place) {
+			return c.causeOfStray(&s.place)
 		}
 	}
-	return best
+	m := &c.layout.members[now.worst]
+	surplus := c.present.surplus(now.worst)
+	off := fmt.Sprintf("%.0f%% more", 100*surplus/max(c.quotas[now.worst]+c.besides[now.worst], c.margin(now.worst)))
+	if surplus < 0 {
+		off = fmt.Sprintf("%.0f%% less", -100*surplus/(c.quotas[now.worst]+c.besides[now.worst]))
+	}
+	switch {
+	case now.even:
+		return Cause{rangepb.MoveReason_MOVE_REASON_COPYSET, fmt.Sprintf("the data lies in %d spans on %d sets of nodes, and fewer cost less", now.seams+1, now.sets)}
+	case c.measure == byLoad:
+		return Cause{rangepb.MoveReason_MOVE_REASON_LOAD, fmt.Sprintf("%s has %s load than its share", m.name(), off)}
+	case m.Excess > 0:
+		return Cause{rangepb.MoveReason_MOVE_REASON_DISK_SPACE, fmt.Sprintf("%s is nearly full, and must give %s away", m.name(), sizeText(m.Excess))}
+	}
+	return Cause{rangepb.MoveReason_MOVE_REASON_BYTES, fmt.Sprintf("%s holds %s than its share", m.name(), off)}
 }
 
-// keepsZones reports whether a move puts no more of a range into one zone.
-func (s *step) keepsZones(d *rangepb.RangeDescriptor, from, to *Member) bool {
-	return from.Zone == to.Zone || s.layout.sharing(d, to.Zone, from.NodeID) <= s.layout.sharing(d, from.Zone, from.NodeID)
+// causeOfStray says why a set is not allowed. Layout.Next makes the moves that must be made, so those of the goals only keep the balance.
+func (c *class) causeOfStray(s *set) Cause {
+	for _, n := range s.all() {
+		m := &c.layout.members[n]
+		switch crowd := c.inZone(s, c.zones[n]); {
+		case m.Lost || m.Draining || !c.layout.admits(m):
+			return Cause{rangepb.MoveReason_MOVE_REASON_BYTES, fmt.Sprintf("the other nodes share the data that leaves %s", m.name())}
+		case !c.isTaker[n]:
+			return Cause{rangepb.MoveReason_MOVE_REASON_ZONE, fmt.Sprintf("%s has no zone, so it may fail with any", m.name())}
+		case crowd > c.zoneLimit:
+			return Cause{rangepb.MoveReason_MOVE_REASON_ZONE, fmt.Sprintf("zone %q has %d of a range's %d replicas", m.Zone, crowd, s.size)}
+		}
+	}
+	if !c.canLead(s) {
+		return Cause{rangepb.MoveReason_MOVE_REASON_RULE, fmt.Sprintf("a range has no node that rule %s wants as its leader", c.layout.rule.Name)}
+	}
+	return Cause{rangepb.MoveReason_MOVE_REASON_BYTES, fmt.Sprintf("the nodes share the new replicas of ranges that have %d of %d", s.size, c.layout.voters)}
 }

@@ -1,243 +1,150 @@
 package planner
 
-import "slices"
+import (
+	"cmp"
+	"math"
+	"slices"
+)
 
-// nodes is the members of a copyset, as ascending indexes into the layout's members.
-type nodes struct {
-	at   [maxCopysetSize]uint16
-	size uint16
+// segment is a stretch of one range on paper.
+type segment struct {
+	// index is the range's in Cluster.Ranges. from and to are shares of its measure.
+	index    int
+	from, to float64
+	// amount is the measure of the stretch.
+	amount float64
+	// origin has the range now, and place has the stretch in the draft.
+	origin, place set
 }
 
-func (s *nodes) all() []uint16     { return s.at[:s.size] }
-func (s *nodes) has(n uint16) bool { return slices.Contains(s.all(), n) }
-
-// replaced returns the set with one member exchanged for another.
-func (s nodes) replaced(old, n uint16) nodes {
-	s.at[slices.Index(s.all(), old)] = n
-	slices.Sort(s.all())
-	return s
-}
-
-// distance returns how many moves take a range from one set to another.
-func (s *nodes) distance(to *nodes) (moves int) {
-	for _, n := range to.all() {
-		moves += count(!s.has(n))
-	}
-	return moves
-}
-
-// copyset is the ranges that have the same members.
-type copyset struct {
-	nodes
-	// ranges are those that may move, as indexes into Cluster.Ranges. fixed: it has others too.
-	ranges []int32
-	fixed  bool
-	// bytes is the weight of ranges.
-	bytes int64
-	// crowding is the number of pairs of its members that share a zone.
-	crowding int
-	// linked: its members are counted as partners.
-	linked bool
-}
-
-// draft is a placement of the ranges on paper.
+// draft is a placement of the ranges of a class on paper.
 type draft struct {
-	ranges []Range
-	// members is a copy, whose usage follows the draft.
-	members []Member
-	// zones has a number for each member's zone, or 0.
-	zones []int
-	limit partnerLimit
-
-	byNodes map[nodes]*copyset
-	// sets are the linked copysets.
-	sets []*copyset
-	// origin and place are where each range is in the cluster and in the draft, or nil if the
-	// draft cannot move it.
-	origin, place []*copyset
-	// copied is the weight of the replicas that the draft would create.
-	copied int64
-
-	// shared counts the linked copysets of each pair of members, row by row.
-	shared   []int32
-	partners []int
-	pairs    int
+	*class
+	// segments are in no particular order until the draft is finished.
+	segments []segment
+	// held is what each member has of the class.
+	held []float64
 }
 
-// newDraft copies the placement of a step, as it will be when some goals are reached. It ignores the
-// partners of other ranges that are changing, or that an operator has placed.
-func newDraft(s *step, goals []Action) *draft {
-	n := len(s.layout.members)
-	d := &draft{
-		ranges: s.Ranges, members: slices.Clone(s.layout.members), zones: make([]int, n), byNodes: map[nodes]*copyset{},
-		origin: make([]*copyset, len(s.Ranges)), place: make([]*copyset, len(s.Ranges)), shared: make([]int32, n*n), partners: make([]int, n),
+func (d *draft) clone() *draft {
+	return &draft{d.class, slices.Clone(d.segments), slices.Clone(d.held)}
+}
+
+// relocate gives a segment to a set.
+func (d *draft) relocate(at int, to set) {
+	s := &d.segments[at]
+	for _, n := range s.place.all() {
+		d.held[n] -= s.amount
 	}
-	for i, m := range d.members {
-		if m.Zone != "" {
-			d.zones[i] = 1 + slices.IndexFunc(d.members, func(other Member) bool { return other.Zone == m.Zone })
-		}
+	for _, n := range to.all() {
+		d.held[n] += s.amount
 	}
-	holders := countMembers(d.members, func(m *Member) bool { return m.votes() && !m.Lost && !m.Draining })
-	d.limit = newPartnerLimit(holders, s.layout.voters)
-	pursued := make([]bool, len(s.Ranges))
-	for _, a := range goals {
-		pursued[a.Range] = true
-		d.fixAtGoal(s.layout, &s.Ranges[a.Range], a.Goal)
-	}
-	for i := range s.Ranges {
-		r := &s.Ranges[i]
-		if pursued[i] || !s.movable(i) && (!s.layout.Steady(&r.Group) || s.layout.AllHeard(r.Desc) && !s.staysPut(r)) {
-			continue
-		}
-		set := nodes{size: uint16(len(r.Desc.Replicas))}
-		for at, replica := range r.Desc.Replicas {
-			set.at[at] = uint16(s.layout.index[replica.NodeId])
-		}
-		slices.Sort(set.all())
-		c := d.copyset(set)
-		if d.link(c); s.movable(i) {
-			c.ranges, c.bytes, d.origin[i], d.place[i] = append(c.ranges, int32(i)), c.bytes+r.weight(), c, c
-		} else {
-			c.fixed = true
-		}
-	}
+	s.place = to
+}
+
+// canCut reports whether it is worth cutting an amount off a segment.
+func (d *draft) canCut(at int, amount float64) bool {
+	s := &d.segments[at]
+	return min(amount, s.amount-amount) > d.leastPiece && d.isCuttable(s.index)
+}
+
+// cut leaves a segment with its first amount, and returns the index of a new one for the rest.
+func (d *draft) cut(at int, amount float64) (rest int) {
+	left := &d.segments[at]
+	right := *left
+	left.to = left.from + (left.to-left.from)*amount/left.amount
+	left.amount = amount
+	right.from, right.amount = left.to, right.amount-amount
+	d.segments = append(d.segments, right)
+	return len(d.segments) - 1
+}
+
+// finish puts the segments in key order.
+func (d *draft) finish() *draft {
+	slices.SortFunc(d.segments, func(a, b segment) int { return cmp.Or(a.index-b.index, cmp.Compare(a.from, b.from)) })
 	return d
 }
 
-// fixAtGoal counts a range at its goal, from where the draft cannot move it. The layout has counted
-// its current move as finished.
-func (d *draft) fixAtGoal(l Layout, r *Range, goal *Goal) {
-	from, to := r.PendingMove()
-	for _, replica := range r.Desc.Replicas {
-		if node := replica.NodeId; node != from && !slices.Contains(goal.nodes, node) {
-			d.members[l.index[node]].add(&r.Group, r.Load, -1)
+// allotments returns the sets of the draft with what they hold, the largest first.
+func (d *draft) allotments() []allotment {
+	all := make([]allotment, len(d.segments))
+	for at, s := range d.segments {
+		all[at] = allotment{s.place, s.amount}
+	}
+	return mergeAllotments(all)
+}
+
+// surplus returns how much more than its quota a member holds.
+func (d *draft) surplus(n int) float64 { return d.held[n] - d.quotas[n] }
+
+// rating sums up a finished draft.
+type rating struct {
+	// strays counts the segments whose sets are not allowed.
+	strays int
+	// unevenness is the sum of the squared surpluses, in margins. worst is the member with the largest, and even is set if that is within its margin.
+	unevenness float64
+	worst      int
+	even       bool
+	// seams counts the changes of set between neighbours that could otherwise merge.
+	sets, seams int
+	// copied is the bytes of the replicas that the draft would create.
+	copied float64
+}
+
+func (d *draft) rate() (r rating) {
+	most := -1.0
+	for _, n := range d.takers {
+		off := math.Abs(d.surplus(n)) / d.margin(n)
+		r.unevenness += off * off
+		if off > most {
+			r.worst, most = n, off
 		}
 	}
-	set := nodes{size: uint16(len(goal.nodes))}
-	for at, node := range goal.nodes {
-		set.at[at] = uint16(l.index[node])
-		if m := &d.members[set.at[at]]; node == from || node != to && r.Desc.ReplicaOn(node) == nil {
-			m.add(&r.Group, r.Load, 1)
-			m.Room -= r.Bytes
+	r.even = most <= 1
+	sets := map[set]bool{}
+	for at := range d.segments {
+		s := &d.segments[at]
+		sets[s.place] = true
+		r.strays += count(!d.allows(&s.place))
+		r.copied += (s.to - s.from) * float64(d.Ranges[s.index].weight()) * float64(s.origin.distance(&s.place))
+		if at > 0 {
+			before := &d.segments[at-1]
+			r.seams += count(before.place != s.place && d.couldMerge(before.index, s.index))
 		}
 	}
-	slices.Sort(set.all())
-	c := d.copyset(set)
-	c.fixed = true
-	d.link(c)
+	r.sets = len(sets)
+	return r
 }
 
-// copyset returns the copyset of some members, which may be empty.
-func (d *draft) copyset(set nodes) *copyset {
-	c := d.byNodes[set]
-	if c == nil {
-		c = &copyset{nodes: set, crowding: d.crowding(&set)}
-		d.byNodes[set] = c
-	}
-	return c
+// couldMerge reports whether stretches of two ranges, or of the same, would merge if they had the same members.
+func (c *class) couldMerge(i, j int) bool {
+	r := &c.Ranges[j]
+	automatic := j == i+1 && r.hasAutomaticStart() && !r.Divided
+	return (i == j || automatic) && c.MaxBytes == 0 && c.MergeAfter > 0
 }
 
-func (d *draft) crowding(set *nodes) (pairs int) {
-	for i, x := range set.all() {
-		for _, y := range set.at[:i] {
-			pairs += count(d.zones[x] != 0 && d.zones[x] == d.zones[y])
-		}
-	}
-	return pairs
-}
-
-func (d *draft) arePartners(x, y uint16) bool { return d.shared[int(x)*len(d.members)+int(y)] > 0 }
-
-func (d *draft) link(c *copyset) {
-	if !c.linked {
-		c.linked, d.sets = true, append(d.sets, c)
-		d.countPairs(c, 1)
-	}
-}
-
-func (d *draft) unlink(c *copyset) {
-	c.linked, d.sets = false, slices.DeleteFunc(d.sets, func(other *copyset) bool { return other == c })
-	d.countPairs(c, -1)
-}
-
-// unlinkAll returns the copysets that were linked.
-func (d *draft) unlinkAll() (sets []*copyset) {
-	sets, d.sets = d.sets, nil
-	for _, c := range sets {
-		c.linked = false
-		d.countPairs(c, -1)
-	}
-	return sets
-}
-
-func (d *draft) countPairs(c *copyset, by int32) {
-	for _, x := range c.all() {
-		for _, y := range c.all() {
-			if x == y {
-				continue
+// goalsOf returns the goal of each range that a finished draft changes, by its index.
+func (d *draft) goalsOf(cause Cause, visit func(index int, goal *Goal)) {
+	for rest := d.segments; len(rest) > 0; {
+		goal, changed := &Goal{Cause: cause, measure: d.measure, takers: len(d.takers)}, false
+		first, last := rest[0], set{}
+		for ; len(rest) > 0 && rest[0].index == first.index; rest = rest[1:] {
+			s := &rest[0]
+			if s.place != last {
+				goal.parts = append(goal.parts, part{nodes: d.nodesOf(&s.place)})
 			}
-			shared := &d.shared[int(x)*len(d.members)+int(y)]
-			change := count(*shared+by > 0) - count(*shared > 0)
-			*shared += by
-			d.partners[x] += change
-			d.pairs += change * count(x < y)
+			goal.parts[len(goal.parts)-1].share += s.to - s.from
+			changed, last = changed || s.place != s.origin, s.place
+		}
+		if changed {
+			visit(first.index, goal)
 		}
 	}
 }
 
-// fits reports whether linking a copyset adds no partner beyond a limit.
-func (d *draft) fits(c *copyset, limit partnerLimit) bool {
-	ends := 0
-	for _, x := range c.all() {
-		gained := 0
-		for _, y := range c.all() {
-			gained += count(x != y && !d.arePartners(x, y))
-		}
-		if ends += gained; gained > 0 && d.partners[x]+gained > limit.each {
-			return false
-		}
+func (c *class) nodesOf(s *set) (nodes []uint64) {
+	for _, n := range s.all() {
+		nodes = append(nodes, c.layout.members[n].NodeID)
 	}
-	return ends == 0 || d.pairs+ends/2 <= limit.pairs
-}
-
-// excess returns by how many partners the draft exceeds its limit.
-func (d *draft) excess() int {
-	excess := max(0, d.pairs-d.limit.pairs)
-	for _, partners := range d.partners {
-		excess += max(0, partners-d.limit.each)
-	}
-	return excess
-}
-
-// hasRoom reports whether the members of a set can take a range that they lack.
-func (d *draft) hasRoom(i int32, set *nodes) bool {
-	for _, n := range set.all() {
-		m := &d.members[n]
-		if !d.place[i].has(n) && !d.origin[i].has(n) && (!m.accepts() || m.Unreported || m.Room < d.ranges[i].Bytes) {
-			return false
-		}
-	}
-	return true
-}
-
-// relocate gives a range to another copyset. Space that a replica of the cluster would free is not
-// counted on, because the moves happen in another order.
-func (d *draft) relocate(i int32, to *copyset) {
-	r, from, origin := &d.ranges[i], d.place[i], d.origin[i]
-	account := func(c *copyset, copies int) {
-		c.bytes += int64(copies) * r.weight()
-		for _, n := range c.all() {
-			if d.members[n].add(&r.Group, r.Load, copies); !origin.has(n) {
-				d.members[n].Room -= int64(copies) * r.Bytes
-				d.copied += int64(copies) * r.weight()
-			}
-		}
-	}
-	account(from, -1)
-	account(to, 1)
-	at := slices.Index(from.ranges, i)
-	from.ranges, to.ranges, d.place[i] = slices.Delete(from.ranges, at, at+1), append(to.ranges, i), to
-	if d.link(to); from.linked && len(from.ranges) == 0 && !from.fixed {
-		d.unlink(from)
-	}
+	return nodes
 }

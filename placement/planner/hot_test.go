@@ -9,6 +9,20 @@ import (
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
+var forLoad = Cause{Reason: rangepb.MoveReason_MOVE_REASON_LOAD}
+
+func loadGoal(takers int, nodes ...uint64) *Goal {
+	return &Goal{Cause: forLoad, parts: []part{{1, nodes}}, measure: byLoad, takers: takers}
+}
+
+func movesOf(m *model) []Action {
+	return slices.DeleteFunc(Plan(&m.Cluster), func(a Action) bool { return !isMove(a) })
+}
+
+func keepsItsGoal(m *model, i int) bool {
+	return !slices.ContainsFunc(Plan(&m.Cluster), func(a Action) bool { return a.Kind == KindGoal && a.Range == i })
+}
+
 func TestAMoveGivesWayToAnUrgentSplit(t *testing.T) {
 	for name, c := range map[string]struct {
 		change    func(*Range)
@@ -22,9 +36,9 @@ func TestAMoveGivesWayToAnUrgentSplit(t *testing.T) {
 	} {
 		m := crowded(t, 9)
 		r := &m.Ranges[0]
-		r.Load, r.Order = 2000, &Order{From: 1, To: 4, Reason: rangepb.MoveReason_MOVE_REASON_LOAD}
+		r.Load, r.Order = 2000, &Order{From: 1, To: 4, Cause: forLoad}
 		c.change(r)
-		if abandoned := slices.Contains(Plan(&m.Cluster), Action{Kind: KindAbandon}); abandoned != c.abandoned {
+		if abandoned := slices.ContainsFunc(Plan(&m.Cluster), func(a Action) bool { return a.Kind == KindAbandon }); abandoned != c.abandoned {
 			t.Errorf("%s: abandoned = %t", name, abandoned)
 		}
 	}
@@ -35,7 +49,7 @@ func TestSmallRangesRelieveAFullLinkFirst(t *testing.T) {
 	for i := range m.Ranges[:20] {
 		m.Ranges[i].Bytes = 10 * mib
 	}
-	plan := Plan(&m.Cluster)
+	plan := movesOf(m)
 	if len(plan) == 0 || slices.ContainsFunc(plan, func(a Action) bool { return a.Range < 20 }) {
 		t.Errorf("the plan is %v", plan)
 	}
@@ -44,7 +58,7 @@ func TestSmallRangesRelieveAFullLinkFirst(t *testing.T) {
 func TestTheLeadersReplicaLeavesAFullLinkFirst(t *testing.T) {
 	m := crowded(t, 9)
 	for i := range m.Ranges[:3] {
-		m.Ranges[i].Goal = &Goal{nodes: []uint64{4, 5, 6}, reason: rangepb.MoveReason_MOVE_REASON_LOAD, takers: 9}
+		m.Ranges[i].Goal = loadGoal(9, 4, 5, 6)
 	}
 	var sources []uint64
 	for _, a := range Plan(&m.Cluster) {
@@ -76,8 +90,8 @@ func TestFullDisksAreEvenedOutCloselyAndThenRest(t *testing.T) {
 
 func TestOneLongMoveDoesNotStopTheRelief(t *testing.T) {
 	m := crowded(t, 9)
-	m.Ranges[0].Goal = &Goal{nodes: []uint64{4, 5, 6}, reason: rangepb.MoveReason_MOVE_REASON_LOAD, takers: 9}
-	m.Ranges[0].Order = &Order{From: 1, To: 4, Reason: rangepb.MoveReason_MOVE_REASON_LOAD}
+	m.Ranges[0].Goal = loadGoal(9, 4, 5, 6)
+	m.Ranges[0].Order = &Order{From: 1, To: 4, Cause: forLoad}
 	if !slices.ContainsFunc(Plan(&m.Cluster), func(a Action) bool { return a.Kind == placementpb.PlacementJob_KIND_MOVE }) {
 		t.Error("no other range moves")
 	}
@@ -86,9 +100,9 @@ func TestOneLongMoveDoesNotStopTheRelief(t *testing.T) {
 func TestARangeThatHasBecomeHotLosesItsGoal(t *testing.T) {
 	for work, keeps := range map[float64]bool{50: true, 400: false} {
 		m := crowded(t, 9)
-		goal := &Goal{nodes: []uint64{4, 5, 6}, reason: rangepb.MoveReason_MOVE_REASON_LOAD, takers: 9}
+		goal := loadGoal(9, 4, 5, 6)
 		m.Ranges[0].Goal, m.Ranges[0].Load = goal, work
-		if kept := slices.Contains(Plan(&m.Cluster), Action{Kind: KindGoal, Goal: goal}); kept != keeps {
+		if kept := keepsItsGoal(m, 0); kept != keeps {
 			t.Errorf("with a load of %.0f, kept = %t", work, kept)
 		}
 	}
@@ -99,19 +113,18 @@ func TestColdDataStaysWhileHotRangesSpread(t *testing.T) {
 	m.Ranges[0].Bytes = 15 * mib
 	before := m.Ranges[0].Desc
 	m.converge()
-	m.wantEven(m.usage(), loadOf, loadBand)
+	m.wantEven(m.usage(), loadOf, loadTolerance)
 	if after := m.Ranges[0].Desc; after != before {
 		t.Errorf("the large range has moved to %v", after.Replicas)
 	}
 }
 
-func TestASearchCountsRangesAtTheirGoals(t *testing.T) {
+func TestADraftCountsRangesAtTheirGoals(t *testing.T) {
 	m := crowded(t, 9)
-	first := Plan(&m.Cluster)
-	m.apply(first)
+	m.apply(Plan(&m.Cluster))
 	for _, a := range Plan(&m.Cluster) {
-		if a.Kind == KindGoal && !slices.Contains(first, a) {
-			t.Errorf("under the same load, range %d gets the goal %d", a.Range, a.Goal.nodes)
+		if a.Kind == KindGoal {
+			t.Errorf("under the same load, range %d gets the goal %v", a.Range, a.Goal)
 		}
 	}
 }
@@ -121,28 +134,49 @@ func TestCopiesOfOneLeaderGoToDifferentMembers(t *testing.T) {
 		m := crowded(t, members)
 		for i := range m.Ranges {
 			m.Ranges[i].Leader = 1
-			m.Ranges[i].Goal = &Goal{nodes: []uint64{2, 3, 4}, reason: rangepb.MoveReason_MOVE_REASON_LOAD, takers: members}
+			m.Ranges[i].Goal = loadGoal(members, 2, 3, 4)
 		}
-		moves := slices.DeleteFunc(Plan(&m.Cluster), func(a Action) bool { return a.Kind != placementpb.PlacementJob_KIND_MOVE })
+		moves := movesOf(m)
 		if len(moves) != 1 {
 			t.Errorf("%d members: the moves are %v", members, moves)
 		}
 	}
 }
 
-func TestGoalsOutlastSplitsButNotAShiftOfTheLoad(t *testing.T) {
-	for _, c := range []struct {
-		loads []float64
-		keeps bool
-	}{{[]float64{300, 300, 300}, true}, {[]float64{900}, false}} {
-		m := crowded(t, 9)
-		goal := &Goal{nodes: []uint64{4, 5, 6}, reason: rangepb.MoveReason_MOVE_REASON_LOAD, takers: 9}
-		m.Ranges[0].Goal = goal
-		for i, work := range c.loads {
-			m.Ranges[1+i].Load = work
-		}
-		if kept := slices.Contains(Plan(&m.Cluster), Action{Kind: KindGoal, Goal: goal}); kept != c.keeps {
-			t.Errorf("beside loads of %.0f, kept = %t", c.loads, kept)
-		}
+// The replica answers two trims: it cuts before the hot keys, and then behind them.
+func TestHotKeysAreCutOutBeforeAnythingMoves(t *testing.T) {
+	m := newStore(t, 6, 2*gib)
+	m.converge()
+	m.copied = 0
+	for i := range m.Members {
+		m.Members[i].Peak, m.Members[i].Saturated = 100, load.CPU // The machine is busy with other work.
 	}
+	m.Ranges[0].Load = 200
+	for hot, share := range []float64{0.5, 0.002} {
+		plan := Plan(&m.Cluster)
+		if len(plan) != 1 || plan[0].Range != hot || !plan[0].Split.Trim {
+			t.Fatalf("the plan is %+v", plan)
+		}
+		left, right := m.Ranges[hot].Cut(plan[0].Split, share)
+		left.Load, right.Load = 200*float64(hot), 200*float64(1-hot)
+		m.Ranges = slices.Replace(m.Ranges, hot, hot+1, left, right)
+	}
+	m.converge()
+	if m.wantEven(m.usage(), loadOf, loadTolerance); m.copied > 3*mib {
+		t.Errorf("%d MiB were copied for one that is hot", m.copied/mib)
+	}
+}
+
+func TestALargeRangeMovesForLoadOnlyIfAllItsKeysAreHot(t *testing.T) {
+	m := newStore(t, 9, 3*gib)
+	m.converge()
+	r := &m.Ranges[0]
+	r.Load, r.EvenlyLoaded = 9000, true
+	if m.step() > 0 {
+		t.Fatal("data moves although no member is saturated")
+	}
+	m.Members[m.Ranges[0].Desc.Replicas[0].NodeId-1].Saturated = load.CPU
+	m.converge()
+	m.wantEven(m.usage(), loadOf, loadTolerance)
+	m.wantEven(m.usage(), bytesOf, bytesTolerance)
 }

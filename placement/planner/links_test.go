@@ -38,7 +38,7 @@ type links struct {
 
 func newLinks(t *testing.T, seed uint64, members int) *links {
 	l := &links{model: newModel(t, seed, members, 3, 1), leaders: NewLeaders(Config{}, noCopies), now: time.Unix(1e9, 0), leader: map[uint64]uint64{1: 1}, noise: map[uint64]float64{}, demand: 1e9}
-	l.Copysets, l.Ranges[0].Load, l.Ranges[0].Bytes = true, 1, 16*mib
+	l.MaxBytes, l.Ranges[0].Load, l.Ranges[0].Bytes = 0, 1, 16*mib
 	return l
 }
 
@@ -185,7 +185,7 @@ func TestWhichLoadSplitsARange(t *testing.T) {
 		{"work that is not the range's", 6, load.CPU, true, 2, false},
 	} {
 		m := newModel(t, 1, c.members, 3, 1)
-		m.Members[0].Saturated, m.Members[0].Heard, m.Ranges[0].Load = c.saturated, c.heard, c.work
+		m.Members[0].Saturated, m.Members[0].Heard, m.Ranges[0].Load, m.Ranges[0].Bytes = c.saturated, c.heard, c.work, mib
 		if splits := slices.ContainsFunc(Plan(&m.Cluster), func(a Action) bool { return a.Kind == placementpb.PlacementJob_KIND_SPLIT }); splits != c.splits {
 			t.Errorf("%s: splits = %t", c.name, splits)
 		}
@@ -234,12 +234,12 @@ func TestALaggingNodeGivesLeadersAwayAndTakesNone(t *testing.T) {
 // crowded returns three members with full links and forty hot ranges, and further members that are empty.
 func crowded(t *testing.T, members int) *model {
 	m := newModel(t, 1, 3, 3, 40)
-	m.Copysets = true
+	m.MaxBytes = 0
 	for i := range m.Members {
 		m.Members[i].Saturated = load.Link
 	}
 	for i := range m.Ranges {
-		m.Ranges[i].Load, m.Ranges[i].Bytes, m.Ranges[i].Leader = 50, mib, uint64(1+i%3)
+		m.Ranges[i].Load, m.Ranges[i].Bytes, m.Ranges[i].Leader, m.Ranges[i].Divided = 50, mib, uint64(1+i%3), true
 	}
 	for len(m.Members) < members {
 		m.join(0)
@@ -248,7 +248,7 @@ func crowded(t *testing.T, members int) *model {
 }
 
 func TestAMemberGetsTwoCopiesAtATimeOverFullLinks(t *testing.T) {
-	if plan := Plan(&crowded(t, 4).Cluster); len(plan) != 2 {
+	if plan := movesOf(crowded(t, 4)); len(plan) != 2 {
 		t.Errorf("the plan is %v", plan)
 	}
 }
@@ -282,7 +282,7 @@ func TestGoalsDoNotKeepALateMemberEmpty(t *testing.T) {
 		}
 	}
 	m.Members[8].Unreported = false
-	if !slices.ContainsFunc(Plan(&m.Cluster), func(a Action) bool { return a.Kind == KindGoal && slices.Contains(a.Goal.nodes, 9) }) {
+	if !slices.ContainsFunc(Plan(&m.Cluster), func(a Action) bool { return a.Kind == KindGoal && a.Goal.wants(9) }) {
 		t.Error("no range is to go to the new member")
 	}
 }

@@ -14,7 +14,7 @@ func TestLostRangesHoldUpNoOther(t *testing.T) {
 	const lost, empty = 40, 7
 	for name, spoil := range map[string]func(*model, *Range){
 		"moving": func(_ *model, r *Range) {
-			r.Order = &Order{From: 1, To: empty, Reason: rangepb.MoveReason_MOVE_REASON_REQUESTED}
+			r.Order = &Order{From: 1, To: empty, Cause: Cause{Reason: rangepb.MoveReason_MOVE_REASON_REQUESTED}}
 		},
 		"unsized":   func(_ *model, r *Range) { r.Sized, r.Measured = false, false },
 		"oversized": func(m *model, r *Range) { r.Bytes = 3 * m.MaxBytes },

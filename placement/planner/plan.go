@@ -1,7 +1,6 @@
 package planner
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -24,6 +23,10 @@ const (
 	maxMerges = 8
 )
 
+// PieceBytes is the size to which a range is cut before it is copied. It bounds what a failed copy wastes, and lets
+// several members work on one span.
+const PieceBytes = 256 << 20
+
 // Millis is a span of time, counted in the sequencer's ticks.
 type Millis int64
 
@@ -35,34 +38,30 @@ const (
 
 // Cluster is everything that a plan depends on.
 type Cluster struct {
-	// Members have no usage yet, except Room and Excess as they last reported them.
+	// Members have no usage yet, except their space and utilization as they last reported them.
 	Members []Member
-	// Replicas is the most voters that a range gets.
+	// Replicas is the most voters that a range gets, unless a rule says otherwise. Rules may be nil.
 	Replicas int
+	Rules    *placementpb.Rules
 	// Ranges are in key order.
 	Ranges []Range
 
+	// MaxBytes is the size above which a range is split, or 0.
 	MaxBytes int64
 	// MergeAfter is 0 if ranges are merged only on request.
 	MergeAfter Millis
-	// Paused leaves only the merges that an operator asked for.
+	// Paused leaves only the work that an operator asked for.
 	Paused bool
 	// Thorough also corrects an imbalance that is too small to be worth moves by itself, and
 	// moves pinned ranges.
 	Thorough bool
-	// Copysets limits the members with which a member shares ranges. A small cluster ignores it.
-	Copysets bool
-
-	// Now is the time of the plan, and Trial the result of Trial.After for the last one.
-	Now   Millis
-	Trial Trial
-	// Crossings counts the transactions so far that have crossed boundaries with Range.DividedAt, and no others.
-	Crossings uint64
+	// Upgrading is set until the cluster version is raised. No range then moves only to make the layout simpler.
+	Upgrading bool
 }
 
 // Layout returns the layout of the cluster's ranges, with a copy of its members.
 func (c *Cluster) Layout() Layout {
-	return RangeLayout(slices.Clone(c.Members), c.Replicas).WithCopysets(c.Copysets)
+	return RangeLayout(slices.Clone(c.Members), c.Replicas).WithRules(c.Rules)
 }
 
 // Range is a range as the planner sees it.
@@ -70,28 +69,32 @@ type Range struct {
 	Group
 	// Load is the work that it causes on each replica, in small writes per second.
 	Load float64
-	// Rate is the work of its writes and of all its reads in the last seconds, in the same unit.
-	Rate float64
-	// MaxBytes replaces Cluster.MaxBytes for it, unless it is 0.
+	// MaxBytes, unless it is 0, is a size limit for the sake of its snapshots.
 	MaxBytes int64
-	// Refused: a member has refused its snapshot as too large, so it is split, even during a move.
+	// Refused: a member has refused its snapshot as too large, so it is split, even during a copy.
 	Refused bool
-	// DividedAt is when a split with Action.Parts made its start, or 0.
-	DividedAt Millis
 	// LoadAtMove is what Load was when a plan last moved it, or 0.
 	LoadAtMove float64
+	// BytesAtSpread is what Bytes was when a plan last placed it for its load, or 0.
+	BytesAtSpread int64
 	// Leader is the node that last led it, or 0.
 	Leader uint64
 	// Calm is the time since it was last split or busy.
 	Calm Millis
+	// Fresh: its span is so new that Load is mostly an estimate.
+	Fresh bool
 	// Sized is set if Bytes is at least an estimate, and Measured if it is for the current span.
 	Sized, Measured bool
 	// Overloaded: it saturates its worker, and a split would help.
 	Overloaded bool
-	// Indivisible: splits by load have failed lately.
-	Indivisible bool
+	// Indivisible: splits by load have failed lately. Uncuttable: those by size have.
+	Indivisible, Uncuttable bool
+	// EvenlyLoaded: a trim has lately found no cold keys in it.
+	EvenlyLoaded bool
 	// SplitOrdered: a split was ordered recently and has not happened.
 	SplitOrdered bool
+	// Divided: its start was made by a Split with Divides.
+	Divided bool
 	// Pinned: an operator placed it recently.
 	Pinned bool
 	// StartPinned overrides Desc.AutomaticStart: an operator has since asked for that boundary.
@@ -101,29 +104,33 @@ type Range struct {
 	MergeRequested, Merging bool
 	// MergeDeferred: an attempt to merge it with the next range was given up recently.
 	MergeDeferred bool
-	// Goal is what the last plan gave it with KindGoal, or nil.
-	Goal *Goal
 }
+
+// The kinds of an Action that no job has.
+const (
+	// KindAbandon gives up the move of a range.
+	KindAbandon placementpb.PlacementJob_Kind = -1
+	// KindGoal replaces the Group.Goal that the caller passes to later plans. Forgetting goals is safe, and may waste moves.
+	KindGoal placementpb.PlacementJob_Kind = -2
+)
 
 // Action is a split, a move, a merge with the next range, KindAbandon or KindGoal.
 type Action struct {
 	Kind placementpb.PlacementJob_Kind
 	// Range is an index into Cluster.Ranges.
 	Range int
-	// From and To are the nodes of a move.
+	// From and To are the nodes of a move. Every kind has a reason.
 	Order
 	// Load is the range's, for a move.
-	Load float64
-	// Parts is set for a split that is to relieve a CPU or a worker. The range has that many parts of the
-	// load, of which the left side gets half, rounded down. Such a split must cut few transactions.
-	Parts int
-	// Goal is set for KindGoal.
+	Load  float64
+	Split Split
+	// Goal is for KindGoal, and nil if the range has none any more.
 	Goal *Goal
 }
 
-// Plan returns the splits, moves and merges to begin now. Repairs, drains and the replica
-// target need no choice between ranges, so Layout.Next begins those; Plan leaves the ranges
-// concerned alone. It changes nothing in c, and the same c gives the same plan.
+// Plan returns the goals, splits, moves and merges to begin now. Repairs, drains, rules and the replica
+// target must not wait for a plan, so Layout.Next begins their copies; Plan only cuts their ranges and
+// gives them goals. It changes nothing in c, and the same c gives the same plan.
 func Plan(c *Cluster) []Action { return newStep(c, true).plan() }
 
 // step is the state of one call of Plan.
@@ -134,6 +141,8 @@ type step struct {
 	paced bool
 	// free marks the ranges that are steady, have only live replicas, and have no action yet.
 	free []bool
+	// goals are those of the ranges, as this step has left them so far.
+	goals []*Goal
 	// moves counts the ranges whose replicas are changing, and incoming those for each member.
 	moves    int
 	incoming map[uint64]traffic
@@ -145,11 +154,10 @@ type step struct {
 	// repairing is set while some range is being repaired, or could be. No optional move begins.
 	repairing bool
 	heat      heat
-	// occupied are the members that take part in the move of a large range.
-	occupied []uint64
-	// dividing is the load of the hot ranges that are about to be split, and coarsest that of the hottest.
-	dividing, coarsest float64
-	actions            []Action
+	// domains are the ranges of each rule, and domainOf has that of each range.
+	domains  []*domain
+	domainOf []*domain
+	actions  []Action
 }
 
 type route struct{ leader, to uint64 }
@@ -161,12 +169,13 @@ type traffic struct {
 
 func newStep(c *Cluster, paced bool) *step {
 	s := &step{
-		Cluster: c, layout: c.Layout(), paced: paced,
-		free: make([]bool, len(c.Ranges)), incoming: map[uint64]traffic{}, outgoing: map[uint64]int{}, routes: map[route]bool{},
+		Cluster: c, layout: c.Layout(), paced: paced, free: make([]bool, len(c.Ranges)), goals: make([]*Goal, len(c.Ranges)),
+		incoming: map[uint64]traffic{}, outgoing: map[uint64]int{}, routes: map[route]bool{},
 	}
 	allHeard := !slices.ContainsFunc(c.Members, func(m Member) bool { return !m.Heard })
 	for i := range c.Ranges {
 		r := &c.Ranges[i]
+		s.goals[i] = r.Goal
 		s.layout.Count(&r.Group, r.Load)
 		// A range without a quorum may never report its size, and its move takes no place.
 		s.unsized += count(!r.Sized && s.layout.MayHaveQuorum(&r.Group))
@@ -180,6 +189,7 @@ func newStep(c *Cluster, paced bool) *step {
 		s.repairing = !s.free[i] && s.repairable(&c.Ranges[i].Group)
 	}
 	s.heat = s.measureHeat()
+	s.sortIntoDomains()
 	return s
 }
 
@@ -191,119 +201,24 @@ func (l Layout) AllHeard(d *rangepb.RangeDescriptor) bool {
 	})
 }
 
-// maxBytes returns the size above which a range is split.
-func (s *step) maxBytes(r *Range) int64 { return cmp.Or(r.MaxBytes, s.MaxBytes) }
-
-// plan returns the actions of the step.
+// plan returns the actions of the step. The changes of goals come first, since a split divides its range's.
 func (s *step) plan() []Action {
 	s.abandonMoves()
-	if !s.Paused {
-		s.separate()
-		s.split()
+	s.reviewGoals()
+	if s.balances() {
+		s.draftGoals()
 	}
-	// Ranges that are to be merged are placed first, or balancing would separate them again.
+	s.split()
+	s.pursueGoals()
 	s.merge()
-	// A new sequencer waits for the sizes of nearly all ranges.
-	if !s.Paused && s.unsized <= len(s.Ranges)/100 {
-		if !s.repairing {
-			s.spreadOverZones()
-		}
-		for i := range s.Ranges {
-			s.free[i] = s.free[i] && !s.staysPut(&s.Ranges[i])
-		}
-		b := newBalancer(s)
-		b.run()
-		if s.layout.copysets && !s.repairing {
-			b.pursueGoals()
-		}
-	}
-	return s.actions
+	return append(s.changedGoals(), s.actions...)
 }
 
-// split cuts the ranges that are too large or too busy. A range that is being moved waits,
-// because its new replica would need a second snapshot. So does one without a quorum. A range that is
-// too coarse for balancing is not moved while its boundary is sought.
-func (s *step) split() {
-	splits := 0
-	for i := range s.Ranges {
-		r := &s.Ranges[i]
-		reason, parts := rangepb.MoveReason_MOVE_REASON_BYTES, 0
-		hot := s.hot(r) && !s.nearMove(r)
-		if hot && r.Load > s.heat.coarse && !r.Indivisible && s.free[i] {
-			s.free[i] = false
-			s.dividing += r.Load
-			s.coarsest = max(s.coarsest, r.Load)
-		}
-		switch {
-		case !r.Measured || r.Merging || r.SplitOrdered:
-			continue
-		case r.Bytes > s.maxBytes(r), r.Refused:
-		case r.Overloaded && !s.Trial.Failed() || hot:
-			reason, parts = rangepb.MoveReason_MOVE_REASON_LOAD, s.parts(r)
-		default:
-			continue
-		}
-		if _, to := r.PendingMove(); to != 0 && r.Bytes <= 2*s.MaxBytes && !r.Refused || !s.layout.MayHaveQuorum(&r.Group) {
-			continue
-		}
-		s.free[i] = false
-		if splits++; !s.paced || splits <= maxSplits {
-			s.actions = append(s.actions, Action{Kind: placementpb.PlacementJob_KIND_SPLIT, Range: i, Order: Order{Reason: reason}, Parts: parts})
-		}
-	}
+// balances reports whether the step may give ranges new goals. A new sequencer waits for the sizes of nearly all
+// ranges. A member that is joining would outdate the goals at once.
+func (s *step) balances() bool {
+	return !s.Paused && s.unsized <= len(s.Ranges)/100 && countMembers(s.layout.members, (*Member).isExpected) == 0
 }
-
-// spreadOverZones moves a replica out of a zone that has more of the range than another could.
-func (s *step) spreadOverZones() {
-	var zones []string
-	for i := range s.layout.members {
-		if m := &s.layout.members[i]; m.accepts() && m.Room > 0 && !slices.Contains(zones, m.Zone) {
-			zones = append(zones, m.Zone)
-		}
-	}
-	if !slices.ContainsFunc(s.Members, func(m Member) bool { return m.Zone != "" }) {
-		return
-	}
-	var used []string
-	for i := range s.Ranges {
-		r := &s.Ranges[i]
-		if !s.movable(i) || s.saturated() {
-			continue
-		}
-		used = used[:0]
-		for _, replica := range r.Desc.Replicas {
-			used = append(used, s.layout.member(replica.NodeId).Zone)
-		}
-		// from is the fullest member of the most crowded zone, where it has most neighbours.
-		var from *Member
-		most := 0
-		for at, zone := range used {
-			if others := occurrences(used, zone) - 1; others > 0 {
-				if m := s.layout.member(r.Desc.Replicas[at].NodeId); others > most || others == most && m.Bytes > from.Bytes {
-					from, most = m, others
-				}
-			}
-		}
-		if from == nil || !slices.ContainsFunc(zones, func(zone string) bool { return occurrences(used, zone) < most }) {
-			continue
-		}
-		if to := s.layout.Destination(&r.Group, from.NodeID); to != nil && occurrences(used, to.Zone) < most {
-			if s.free[i] = false; s.canReceive(to) {
-				s.move(i, from, to, rangepb.MoveReason_MOVE_REASON_ZONE)
-			}
-		}
-	}
-}
-
-// occurrences counts a zone in a list. The empty zone is never counted.
-func occurrences(zones []string, zone string) (n int) {
-	for _, z := range zones {
-		n += count(z == zone && z != "")
-	}
-	return n
-}
-
-func (s *step) movable(i int) bool { return s.free[i] && (s.Thorough || !s.Ranges[i].Pinned) }
 
 func (s *step) saturated() bool {
 	return s.paced && s.moves >= maxMoves || !s.paced && len(s.actions) >= MaxForecast
@@ -338,10 +253,12 @@ func (s *step) noteMove(r *Range, to uint64) {
 	s.moves, s.incoming[to] = s.moves+1, traffic{t.ranges + 1, t.bytes + r.Bytes}
 }
 
-func (s *step) move(i int, from, to *Member, reason rangepb.MoveReason) {
+// move orders a move that Layout.Judge has passed.
+func (s *step) move(i int, from, to *Member, cause Cause) {
 	r := &s.Ranges[i]
 	s.free[i] = false
 	s.noteMove(r, to.NodeID)
 	s.layout.shift(&r.Group, r.Load, from, to)
-	s.actions = append(s.actions, Action{Kind: placementpb.PlacementJob_KIND_MOVE, Range: i, Order: Order{from.NodeID, to.NodeID, reason}, Load: r.Load})
+	order := Order{From: from.NodeID, To: to.NodeID, Cause: cause}
+	s.actions = append(s.actions, Action{Kind: placementpb.PlacementJob_KIND_MOVE, Range: i, Order: order, Load: r.Load})
 }

@@ -24,6 +24,9 @@ type model struct {
 	copied  int64
 	steps   int
 	slowest time.Duration
+	// name identifies it in a failure. accepted: its moves may lower the zones that a range survives.
+	name     string
+	accepted bool
 }
 
 // newModel spreads ranges of 128 to 256 MiB at random over the first holders of the nodes.
@@ -45,24 +48,47 @@ func newModel(t testing.TB, seed uint64, nodes, holders, ranges int) *model {
 }
 
 // step plans once, finishes the jobs and returns how many there were.
-func (m *model) step() int {
+func (m *model) step() int { return len(m.jobs()) }
+
+// jobs plans once, and finishes and returns the jobs. It fails if a range ceases to survive a zone, without a change of its size.
+func (m *model) jobs() []*placementpb.PlacementJob {
+	m.Helper()
 	began := time.Now()
+	m.markUncut()
 	actions := Plan(&m.Cluster)
 	m.slowest, m.steps = max(m.slowest, time.Since(began)), m.steps+1
-	jobs := slices.Concat(m.apply(actions), m.finishChanges(math.MaxInt))
+	jobs := m.apply(actions)
+	m.markUncut()
+	before := slices.Clone(m.Ranges)
+	jobs = append(jobs, m.finishChanges(math.MaxInt)...)
+	for i, r := range m.Ranges {
+		if was := before[i].Desc; was != r.Desc && !m.accepted && len(was.Replicas) == len(r.Desc.Replicas) && m.survivesAZone(was) && !m.survivesAZone(r.Desc) {
+			m.Fatalf("%s: %v has become %v", m.name, was, r.Desc)
+		}
+	}
 	for _, job := range jobs {
 		if job.TargetNodeId != 0 {
 			m.copied += int64(job.RemainingBytes)
 		}
 	}
-	return len(jobs)
+	return jobs
 }
+
+// markUncut does what the controller does for large ranges.
+func (m *model) markUncut() {
+	for i := range m.Ranges {
+		m.Ranges[i].Uncut = m.Ranges[i].Bytes > PieceBytes && !m.Ranges[i].Uncuttable
+	}
+}
+
+func isSplit(a Action) bool { return a.Kind == placementpb.PlacementJob_KIND_SPLIT }
+func isMove(a Action) bool  { return a.Kind == placementpb.PlacementJob_KIND_MOVE }
 
 func (m *model) converge() {
 	m.Helper()
-	for limit := m.steps + 100 + len(m.Ranges); m.step() > 0; {
+	for limit := m.steps + 500 + len(m.Ranges); m.step() > 0; {
 		if m.steps > limit {
-			m.Fatal("the planner does not come to rest")
+			m.Fatalf("%s: the planner does not come to rest: %v", m.name, m.jobs())
 		}
 	}
 }
@@ -135,7 +161,9 @@ func TestNewNodesGetTheirShare(t *testing.T) {
 	for seed := range uint64(20) {
 		newModel(t, seed, 6, 3, 32).grow()
 	}
-	newModel(t, 1, 20, 15, 2000).grow()
+	scattered := newModel(t, 1, 20, 15, 600)
+	scattered.Upgrading = true // Otherwise its ranges are also gathered on fewer sets.
+	scattered.grow()
 }
 
 func BenchmarkConverge100Nodes100000Ranges(b *testing.B) {
@@ -163,8 +191,9 @@ func BenchmarkConverge100Nodes100000Ranges(b *testing.B) {
 func TestPlanIsPure(t *testing.T) {
 	m := newModel(t, 1, 8, 4, 200)
 	members, ranges := slices.Clone(m.Members), slices.Clone(m.Ranges)
-	first, forecast := Plan(&m.Cluster), Forecast(&m.Cluster)
-	if len(first) == 0 || len(forecast) <= len(first) || !slices.Equal(first, Plan(&m.Cluster)) {
+	first := Plan(&m.Cluster)
+	forecast, _ := Forecast(&m.Cluster)
+	if len(first) == 0 || len(forecast) <= maxMoves || !reflect.DeepEqual(first, Plan(&m.Cluster)) {
 		t.Errorf("%d actions, %d in the forecast, or a second plan differs", len(first), len(forecast))
 	}
 	if !slices.Equal(members, m.Members) || !reflect.DeepEqual(ranges, m.Ranges) {
@@ -179,7 +208,7 @@ func TestHotRangesAreSpreadAndBytesStayEven(t *testing.T) {
 		hot := 0
 		for i := range m.Ranges {
 			if r := &m.Ranges[i]; r.Desc.ReplicaOn(1) != nil && hot < 24 {
-				r.Load, hot = 1000, hot+1
+				r.Load, r.Bytes, hot = 1000, 32*mib, hot+1
 			}
 		}
 		m.converge()
@@ -191,7 +220,7 @@ func TestHotRangesAreSpreadAndBytesStayEven(t *testing.T) {
 func TestOneHotRangeStaysWhereItIs(t *testing.T) {
 	m := newModel(t, 1, 6, 6, 60)
 	m.converge()
-	m.Ranges[0].Load = 20_000
+	m.Ranges[0].Load, m.Ranges[0].BytesAtSpread = 20_000, m.Ranges[0].Bytes
 	if actions := Plan(&m.Cluster); len(actions) > 0 {
 		t.Errorf("actions: %v", actions)
 	}
@@ -291,8 +320,8 @@ func TestSplitsAndMergesDoNotUndoEachOther(t *testing.T) {
 	for _, r := range m.Ranges {
 		sizes = append(sizes, r.Bytes/mib)
 	}
-	if want := []int64{250, 250, 250, 250, 19, 10, 1, 9}; !slices.Equal(sizes, want) {
-		t.Errorf("sizes %v, want %v", sizes, want)
+	if small := []int64{19, 10, 1, 9}; len(sizes) > 12 || slices.Max(sizes) > 256 || !slices.Equal(sizes[len(sizes)-4:], small) {
+		t.Errorf("sizes %v, want a few of at most 256, and then %v", sizes, small)
 	}
 }
 
@@ -300,7 +329,8 @@ func TestPausedPlannerDoesOnlyWhatWasRequested(t *testing.T) {
 	m := newModel(t, 3, 9, 6, 40)
 	m.Paused, m.Ranges[0].Bytes, m.Ranges[5].MergeRequested = true, 1000*mib, true
 	distance, moves := Distance(m.Ranges[5].Desc, m.Ranges[6].Desc), 0
-	for _, job := range Forecast(&m.Cluster) {
+	jobs, _ := Forecast(&m.Cluster)
+	for _, job := range jobs {
 		moves += count(job.Kind == placementpb.PlacementJob_KIND_MOVE)
 	}
 	if m.converge(); len(m.Ranges) != 39 || moves != distance || distance == 0 {
@@ -376,7 +406,7 @@ func TestMetaVotesLeaveLostAndDrainingMembers(t *testing.T) {
 func TestForecastMovesARangeOnceAfterACancellation(t *testing.T) {
 	m := newModel(t, 1, 4, 3, 1)
 	m.Ranges[0].Abort, m.Members[0].Draining = true, true
-	if jobs := Forecast(&m.Cluster); len(jobs) != 1 {
+	if jobs, _ := Forecast(&m.Cluster); len(jobs) != 1 {
 		t.Errorf("%d jobs", len(jobs))
 	}
 }

@@ -3,15 +3,11 @@ package planner
 import (
 	"slices"
 
-	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
 // This file keeps moves out of the way of repairs. Both use the same few snapshot streams of each
 // node, and a range has one move at a time.
-
-// KindAbandon is the kind of an Action that gives up the move of a range. No job has it.
-const KindAbandon placementpb.PlacementJob_Kind = -1
 
 // optional reports whether a move only improves the placement of a range that is safe.
 func optional(reason rangepb.MoveReason) bool {
@@ -44,18 +40,19 @@ func (s *step) repairable(g *Group) bool {
 			working += count(!m.Lost && !slices.Contains(g.Corrupt, r.ReplicaId))
 		}
 	}
-	if working >= s.layout.voters || live <= voters/2 || !s.layout.MayHaveQuorum(g) {
+	if working >= s.layout.For(g.Desc).voters || live <= voters/2 || !s.layout.MayHaveQuorum(g) {
 		return false
 	}
 	if copying {
 		return true
 	}
-	change, _ := s.layout.Next(*g)
+	change, _ := s.layout.Next(g.nextCopied())
 	return change != nil
 }
 
 // abandonMoves gives up the moves that are still copying if their destination is full, or if they
 // are optional and a repair or an urgent split is due. A move off a lost or corrupt replica is itself a repair.
+// A new sequencer may begin the move of a large range before it knows the size, and that is given up too.
 func (s *step) abandonMoves() {
 	if !s.paced { // a forecast finishes every move
 		return
@@ -78,7 +75,8 @@ func (s *step) abandonMoves() {
 		source := s.layout.member(from)
 		repairs := source == nil || source.Lost || slices.Contains(r.Corrupt, r.Desc.ReplicaOn(from).ReplicaId)
 		obstructs := s.repairing || s.mustSplit(r)
-		if s.full(to) || obstructs && optional(reason) && !repairs {
+		oversized := r.Uncut && r.Bytes > 4*PieceBytes && reason != rangepb.MoveReason_MOVE_REASON_REQUESTED && reason != rangepb.MoveReason_MOVE_REASON_MERGE
+		if s.full(to) || oversized || obstructs && optional(reason) && !repairs {
 			s.actions = append(s.actions, Action{Kind: KindAbandon, Range: i})
 		}
 	}

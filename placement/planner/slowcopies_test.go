@@ -49,7 +49,7 @@ type rangeTruth struct {
 
 func newSlowCopies(t *testing.T, seed uint64, members int) *slowCopies {
 	c := &slowCopies{model: newModel(t, seed, members, 3, 1), truth: map[uint64]*rangeTruth{1: {share: 1}}}
-	c.Copysets = true
+	c.MaxBytes = 0
 	c.leaders = NewLeaders(Config{}, func(id uint64) bool { return c.Ranges[id-1].Order != nil })
 	c.Ranges[0].Load, c.Ranges[0].Bytes, c.Ranges[0].Leader = linkPuts/2*putLoad, 20*mib, 1
 	return c
@@ -141,7 +141,7 @@ func (c *slowCopies) split(i int) {
 	left.Load, left.SplitOrdered = left.Load/2, false
 	right := *left
 	right.Desc = proto.CloneOf(left.Desc)
-	right.Desc.RangeId = uint64(len(c.Ranges) + 1)
+	right.Divided, right.Desc.RangeId = true, uint64(len(c.Ranges)+1)
 	right.Bytes = int64(part * float64(left.Bytes))
 	left.Bytes -= right.Bytes
 	c.truth[right.Desc.RangeId] = &rangeTruth{share: part * truth.share}
@@ -171,11 +171,7 @@ func (c *slowCopies) moveLeader() {
 }
 
 func (c *slowCopies) plan() {
-	actions := Plan(&c.Cluster)
-	for i := range c.Ranges {
-		c.Ranges[i].Goal = nil
-	}
-	for _, a := range actions {
+	for _, a := range Plan(&c.Cluster) {
 		switch r := &c.Ranges[a.Range]; a.Kind {
 		case KindGoal:
 			r.Goal = a.Goal

@@ -1,6 +1,7 @@
 package planner
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -60,10 +61,15 @@ func (l Layout) loserOfMove(g *Group) *rangepb.Replica {
 		return incoming
 	case old.Learner:
 		return old
-	case to.Stalled, incoming.Learner && (g.Abort || to.Draining), l.givesUpOn(g, holder{incoming, to}):
+	case to.Stalled, incoming.Learner && (g.Abort || to.Draining || l.outdates(holder{incoming, to})), l.givesUpOn(g, holder{incoming, to}):
 		return incoming
 	}
 	return old
+}
+
+// outdates reports whether the rule no longer admits the destination of a move. A repair goes on.
+func (l Layout) outdates(incoming holder) bool {
+	return !l.admits(incoming.member) && incoming.Reason != rangepb.MoveReason_MOVE_REASON_NODE_DOWN
 }
 
 // givesUpOn reports whether a group stops waiting for a learner on an unfit member. A copy that the
@@ -73,7 +79,8 @@ func (l Layout) givesUpOn(g *Group, h holder) bool {
 		return false
 	}
 	incoming, _ := g.Desc.Move()
-	needed := h.Replica != incoming || h.Reason == rangepb.MoveReason_MOVE_REASON_NODE_DOWN || h.Reason == rangepb.MoveReason_MOVE_REASON_DRAIN
+	needed := h.Replica != incoming || h.Reason == rangepb.MoveReason_MOVE_REASON_NODE_DOWN || h.Reason == rangepb.MoveReason_MOVE_REASON_DRAIN ||
+		h.Reason == rangepb.MoveReason_MOVE_REASON_RULE
 	return !l.meta && (!needed || l.Destination(g, h.NodeId) != nil)
 }
 
@@ -93,16 +100,30 @@ func (l Layout) discards(g *Group, h holder) bool {
 	incoming, _ := g.Desc.Move()
 	voters := g.Desc.Voters()
 	isCorrupt := func(r *rangepb.Replica) bool { return slices.Contains(g.Corrupt, r.ReplicaId) }
-	return incoming == nil && l.Destination(g, h.NodeId) == nil && voters[slices.IndexFunc(voters, isCorrupt)] == h.Replica &&
+	return incoming == nil && !l.HasDestination(*g, h.NodeId) && voters[slices.IndexFunc(voters, isCorrupt)] == h.Replica &&
 		slices.ContainsFunc(voters, func(r *rangepb.Replica) bool { return !isCorrupt(r) })
 }
 
 // Next returns the next change of a group. If there is none, wait says whether one will be
 // due when a learner has caught up. The id of a new replica is the group's next unused one.
+// A group that must be cut first gets no new replica.
 func (l Layout) Next(g Group) (change *rangepb.ReplicaChange, wait bool) {
 	if l.Steady(&g) {
 		return nil, false
 	}
+	if _, old := g.Desc.Move(); g.Desc.IsJoint() {
+		return changeOf(rangepb.ReplicaChange_KIND_DEMOTE, old), false
+	}
+	l = l.For(g.Desc)
+	change, wait = l.next(g)
+	if change.GetKind() == rangepb.ReplicaChange_KIND_ADD_LEARNER && g.Order == nil && (g.Uncut || g.Goal.needsCut() || l.straddles) {
+		return nil, false
+	}
+	return change, wait
+}
+
+// next is Next for a group that is not steady, under the layout of its rule.
+func (l Layout) next(g Group) (change *rangepb.ReplicaChange, wait bool) {
 	c := l.census(&g)
 	// surplus holds a vote that its member's role does not allow. It keeps it while a
 	// replacement is on the way, unless it is down: then its vote only raises the quorum.
@@ -119,21 +140,26 @@ func (l Layout) Next(g Group) (change *rangepb.ReplicaChange, wait bool) {
 		}
 	}
 	replacing := false
+	var promoted holder
 	for _, h := range c.staying {
 		if h.Learner && !h.member.Down {
 			due, ready := h.member.Role.Votes() && c.voters < l.voters, slices.Contains(g.CaughtUp, h.NodeId)
-			if due && ready {
-				return changeOf(rangepb.ReplicaChange_KIND_PROMOTE, h.Replica), false
+			if due && ready && (promoted.Replica == nil || l.crowding(g.Desc, h.member, h.NodeId) < l.crowding(g.Desc, promoted.member, promoted.NodeId)) {
+				promoted = h
 			}
 			replacing, wait = replacing || due, wait || !ready
 		}
 	}
+	if promoted.Replica != nil {
+		return l.promotion(&g, &c, promoted.Replica), false
+	}
+	expected := l.expected(&g)
 	if c.candidates < l.voters {
-		if m := l.newHolder(&g, (*Member).votes); m != nil {
+		if m := l.newHolder(&g, (*Member).votes); m != nil && c.candidates+expected < l.voters {
 			return addition(&g, m, nil, 0), false
 		}
 		replacing = replacing || slices.ContainsFunc(l.members, func(m Member) bool {
-			return m.Role.Votes() && !m.Down && g.Desc.ReplicaOn(m.NodeID) == nil
+			return m.Role.Votes() && !m.Down && l.admits(&m) && g.Desc.ReplicaOn(m.NodeID) == nil
 		})
 	}
 	if surplus != nil && !replacing {
@@ -143,7 +169,7 @@ func (l Layout) Next(g Group) (change *rangepb.ReplicaChange, wait bool) {
 		return change, false
 	}
 	if c.copies < l.copies {
-		if m := l.newHolder(&g, func(m *Member) bool { return !m.Role.Leaving() }); m != nil {
+		if m := l.newHolder(&g, func(m *Member) bool { return !m.Role.Leaving() && (expected == 0 || m.isExpected() || !m.votes()) }); m != nil {
 			return addition(&g, m, nil, 0), false
 		}
 	}
@@ -151,11 +177,20 @@ func (l Layout) Next(g Group) (change *rangepb.ReplicaChange, wait bool) {
 		if change := l.beginMove(&g, &c); change != nil {
 			return change, false
 		}
-		if r := l.spreadingLearner(&g, &c); r != nil {
+		if r := cmp.Or(l.leadingLearner(&g, &c), l.spreadingLearner(&g, &c)); r != nil {
 			return changeOf(rangepb.ReplicaChange_KIND_PROMOTE, r), false
 		}
 	}
 	return nil, wait
+}
+
+// promotion gives a learner its vote. That of a move takes over from the old replica in a joint configuration. An even
+// number of voters is safer without one.
+func (l Layout) promotion(g *Group, c *census, learner *rangepb.Replica) *rangepb.ReplicaChange {
+	change := changeOf(rangepb.ReplicaChange_KIND_PROMOTE, learner)
+	incoming, old := g.Desc.Move()
+	change.Joint = l.joint && learner == incoming && !old.Learner && c.isOutgoing(old) && len(g.Desc.Voters())%2 == 1
+	return change
 }
 
 // shrink takes the vote of an outgoing replica, or a vote or a learner beyond the target.
@@ -193,6 +228,7 @@ func (l Layout) beginMove(g *Group, c *census) *rangepb.ReplicaChange {
 		{rangepb.MoveReason_MOVE_REASON_CORRUPT, func(h holder) bool { return slices.Contains(g.Corrupt, h.ReplicaId) }},
 		{rangepb.MoveReason_MOVE_REASON_NODE_DOWN, func(h holder) bool { return h.member.Lost }},
 		{rangepb.MoveReason_MOVE_REASON_DRAIN, func(h holder) bool { return h.member.Draining }},
+		{rangepb.MoveReason_MOVE_REASON_RULE, func(h holder) bool { return !l.admits(h.member) }},
 	} {
 		for _, h := range c.staying {
 			if !h.Learner && cause.applies(h) {
@@ -203,11 +239,18 @@ func (l Layout) beginMove(g *Group, c *census) *rangepb.ReplicaChange {
 		}
 	}
 	if o := g.Order; o != nil && g.Desc.HasVoterOn(o.From) && g.Desc.ReplicaOn(o.To) == nil {
-		if m := l.member(o.To); m != nil && m.accepts() {
+		if m := l.member(o.To); m != nil && m.accepts() && l.judgeOrder(g, m)&^o.Accepted == 0 {
 			return addition(g, m, g.Desc.ReplicaOn(o.From), o.Reason)
 		}
 	}
 	return nil
+}
+
+// judgeOrder returns the hazards of a group's order. Its space was set aside when it was given.
+func (l Layout) judgeOrder(g *Group, to *Member) Hazards {
+	before := *to
+	before.Room += g.Bytes
+	return l.Judge(g, g.Order.From, &before)
 }
 
 // addition adds a learner on m. old is the replica that it replaces, or nil.

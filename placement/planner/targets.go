@@ -26,8 +26,8 @@ type Usage struct {
 	Margin int64
 	// Unreported is set while its space is unknown. Room then sets no limit.
 	Unreported bool
-	// partners are the members with which it shares ranges, if the layout limits them.
-	partners memberSet
+	// Capacity is the size of its disk or of its quota, or 0 if that is unknown.
+	Capacity int64
 }
 
 // unreportedBytes is the size of a range that is added to a member before its space is known.
@@ -52,7 +52,7 @@ func (m *Member) add(g *Group, load float64, copies int) {
 	m.Load += float64(copies) * load
 }
 
-// shift accounts for a move. Either member may be nil. Former partners stay on record.
+// shift accounts for a move. Either member may be nil.
 func (l Layout) shift(g *Group, load float64, from, to *Member) {
 	if from != nil {
 		from.add(g, load, -1)
@@ -61,7 +61,6 @@ func (l Layout) shift(g *Group, load float64, from, to *Member) {
 	if to != nil {
 		to.add(g, load, 1)
 		to.Room -= g.Bytes
-		l.notePartners(g.Desc, to, from)
 	}
 }
 
@@ -82,7 +81,6 @@ func (l Layout) Count(g *Group, load float64) {
 	for _, r := range g.Desc.GetReplicas() {
 		if m := l.member(r.NodeId); m != nil && r.NodeId != to {
 			m.add(g, load, 1)
-			l.notePartners(g.Desc, m, nil)
 			if r.Learner && r.NodeId != from && !slices.Contains(g.CaughtUp, r.NodeId) && l.MayHaveQuorum(g) {
 				m.Room -= g.Bytes // its snapshot may be still to come
 			}
@@ -109,52 +107,86 @@ func (l Layout) Begin(g *Group, c *rangepb.ReplicaChange) {
 }
 
 // sharing counts the replicas of a group in a zone, without the one on the node except. A
-// member without a zone shares it with nobody. In the meta group only voters count.
+// member without a zone shares it with nobody. In the meta group only the voters that stay count.
 func (l Layout) sharing(d *rangepb.RangeDescriptor, zone string, except uint64) (n int) {
 	if zone == "" {
 		return 0
 	}
 	for _, r := range d.Replicas {
-		if m := l.member(r.NodeId); m != nil && r.NodeId != except && m.Zone == zone && !m.Role.Leaving() && !(l.meta && r.Learner) {
+		if m := l.member(r.NodeId); m != nil && r.NodeId != except && m.Zone == zone && !m.Role.Leaving() && !(l.meta && (r.Learner || !m.votes())) {
 			n++
 		}
 	}
 	return n
 }
 
-// best returns the allowed member without a replica that suits the group best, or nil: by zone,
-// and then by its bytes plus a price for each partner that it would gain. The replica on the node
-// replaced counts for neither.
+// crowding ranks a member for a group by its zone. Lower is better. One without a zone may share any.
+func (l Layout) crowding(d *rangepb.RangeDescriptor, m *Member, except uint64) int {
+	return 2*l.sharing(d, m.Zone, except) + count(m.Zone == "")
+}
+
+// best returns the member that suits a new replica of a group best, among those that are allowed and safe, or nil. The zone counts
+// first, then a leader that the group lacks, its goal, and then how full the member is. The replica replaces the one on the node replaced, or none if that is 0.
 func (l Layout) best(g *Group, replaced uint64, allowed func(*Member) bool) (best *Member) {
-	bestSharing, bestCost, price := 0, int64(0), l.partnerPrice()
+	accepted, needsLeader := l.accepted(g, replaced), l.lacksLeader(g.Desc, replaced)
+	rank := func(a, b *Member) int {
+		return cmp.Or(
+			count(l.admits(b))-count(l.admits(a)),
+			l.crowding(g.Desc, a, replaced)-l.crowding(g.Desc, b, replaced),
+			count(needsLeader && l.prefers(b))-count(needsLeader && l.prefers(a)),
+			count(g.Goal.wants(b.NodeID))-count(g.Goal.wants(a.NodeID)),
+			compareFill(a, b),
+		)
+	}
 	for i := range l.members {
 		m := &l.members[i]
-		if !allowed(m) || g.Desc.ReplicaOn(m.NodeID) != nil {
-			continue
-		}
-		sharing := l.sharing(g.Desc, m.Zone, replaced)
-		cost := m.Bytes + price*l.strangers(g.Desc, m, replaced)
-		if best == nil || cmp.Or(cmp.Compare(sharing, bestSharing), cmp.Compare(cost, bestCost)) < 0 {
-			best, bestSharing, bestCost = m, sharing, cost
+		if allowed(m) && g.Desc.ReplicaOn(m.NodeID) == nil && (best == nil || rank(m, best) < 0) && l.Judge(g, replaced, m)&^accepted == 0 {
+			best = m
 		}
 	}
 	return best
 }
 
+// compareFill orders members by the share of their disks that their replicas take.
+func compareFill(a, b *Member) int {
+	x, y := float64(a.Capacity), float64(b.Capacity)
+	if min(x, y) == 0 || max(x, y) <= sameCapacity*min(x, y) {
+		return cmp.Compare(a.Bytes, b.Bytes)
+	}
+	return cmp.Compare(float64(a.Bytes)/x, float64(b.Bytes)/y)
+}
+
 // Destination returns the best member to which the replica on a node can move, or nil.
 func (l Layout) Destination(g *Group, from uint64) *Member {
-	return l.best(g, from, func(m *Member) bool { return m.accepts() && m.Room >= g.Bytes })
+	return l.For(g.Desc).best(g, from, (*Member).accepts)
+}
+
+// HasDestination reports whether the replica on a node can move, if need be in pieces.
+func (l Layout) HasDestination(g Group, from uint64) bool {
+	return l.Destination(new(g.nextCopied()), from) != nil
 }
 
 // newHolder returns the member for a replica that the group lacks. The replica target matters
 // more than a drain, fitness or a margin of space, so such members are the last resort. It does not
 // matter more than the member's ability to write.
 func (l Layout) newHolder(g *Group, role func(*Member) bool) *Member {
-	possible := func(m *Member) bool { return role(m) && m.Heard && m.canHold(g) }
+	possible := func(m *Member) bool { return role(m) && m.Heard }
 	if m := l.best(g, 0, func(m *Member) bool { return possible(m) && !m.Draining && !m.Unfit && m.Room >= g.Bytes }); m != nil {
 		return m
 	}
 	return l.best(g, 0, possible)
+}
+
+// expected counts the members for which a group keeps seats free. A replacement then gets the replicas of its
+// predecessor, and no neighbour has to hold them meanwhile.
+func (l Layout) expected(g *Group) int {
+	if l.meta {
+		return 0
+	}
+	return countMembers(l.members, func(m *Member) bool {
+		fits := m.Role.Leaving() || m.Unreported || m.canHold(g) || g.Desc.ReplicaOn(m.NodeID) != nil
+		return m.isExpected() && l.admits(m) && fits
+	})
 }
 
 // leastUseful returns the staying voter that a group with too many misses least.
@@ -165,12 +197,25 @@ func (l Layout) leastUseful(g *Group, c *census) *rangepb.Replica {
 			count(slices.Contains(g.Corrupt, a.ReplicaId))-count(slices.Contains(g.Corrupt, b.ReplicaId)),
 			count(slices.Contains(g.Broken, a.ReplicaId))-count(slices.Contains(g.Broken, b.ReplicaId)),
 			count(!a.member.Heard)-count(!b.member.Heard),
+			count(!l.admits(a.member))-count(!l.admits(b.member)),
 			count(a.member.Unfit)-count(b.member.Unfit),
 			count(a.member.Draining)-count(b.member.Draining),
-			l.sharing(g.Desc, a.member.Zone, a.NodeId)-l.sharing(g.Desc, b.member.Zone, b.NodeId),
-			cmp.Compare(a.member.Bytes, b.member.Bytes),
+			count(l.lacksLeader(g.Desc, b.NodeId))-count(l.lacksLeader(g.Desc, a.NodeId)),
+			l.crowding(g.Desc, a.member, a.NodeId)-l.crowding(g.Desc, b.member, b.NodeId),
+			compareFill(a.member, b.member),
 		)
 	}).Replica
+}
+
+// leadingLearner returns a learner of the meta group that should lead it, if no voter should. leastUseful then spares it.
+func (l Layout) leadingLearner(g *Group, c *census) *rangepb.Replica {
+	for _, h := range c.staying {
+		ready := h.Learner && h.member.accepts() && slices.Contains(g.CaughtUp, h.NodeId)
+		if l.meta && ready && c.voters == l.voters && l.prefers(h.member) && l.lacksLeader(g.Desc, 0) {
+			return h.Replica
+		}
+	}
+	return nil
 }
 
 // spreadingLearner returns a learner of the meta group whose zone has at least two voters fewer than

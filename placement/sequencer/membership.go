@@ -84,7 +84,7 @@ func (m *membership) ProposeRemoval(next *placementpb.NodeList, nodeID uint64) {
 
 // Records implements control.Cluster.
 func (m *membership) Records() control.Records {
-	return control.Records{Proposed: m.proposed.Members(), Committed: m.committed.Members()}
+	return control.Records{Proposed: m.proposed.Members(), Committed: m.committed.Members(), Version: m.committed.Version()}
 }
 
 // Serving implements control.Cluster.

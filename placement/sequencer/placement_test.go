@@ -226,6 +226,7 @@ func TestRevivedRangeReplacesItsDeadVoter(t *testing.T) {
 
 func TestSplitOrdersBackOff(t *testing.T) {
 	m := newElasticModel(t, 1, 1, 5, 1)
+	m.set(0, &placementpb.Settings{RangeMaxBytes: proto.Uint64(1 << 30)})
 	orders := 0
 	for range 1000 {
 		m.last = nil

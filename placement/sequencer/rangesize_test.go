@@ -7,7 +7,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
-func TestRangesAreLargerWhileNothingCanSpread(t *testing.T) {
+func TestOnlyASetLimitSplitsARangeForItsSize(t *testing.T) {
 	m := newElasticModel(t, 1, 4, 5, 1)
 	want := func(when string, limit uint64, splits bool) {
 		t.Helper()
@@ -16,19 +16,21 @@ func TestRangesAreLargerWhileNothingCanSpread(t *testing.T) {
 		}
 		m.splitOrders = 0
 		for range 300 {
-			m.reportStores(400 << 20)
+			m.reportStores(40 << 30)
 			m.tick()
 		}
 		if m.splitOrders > 0 != splits {
-			t.Errorf("%s: %d orders to split 400 MiB", when, m.splitOrders)
+			t.Errorf("%s: %d orders to split 40 GiB", when, m.splitOrders)
 		}
 	}
-	m.set(5, nil)
-	want("on all members", 4<<30, false)
-	m.set(3, nil)
-	want("with more members than replicas", 256<<20, true)
+	want("by default", 0, false)
 	m.set(5, &placementpb.Settings{RangeMaxBytes: new(uint64(256 << 20))})
 	want("as set", 256<<20, true)
+	m.set(5, &placementpb.Settings{RangeMaxBytes: new(uint64(0))})
+	want("off", 0, false)
+	if m.state.Members().Header.Settings.RangeMaxBytes != nil {
+		t.Error("0.9.0 would read a limit of 0 bytes")
+	}
 }
 
 func TestALargeRangeIsSplitOnceAnAbsentMemberHasMissedMuchOfIt(t *testing.T) {

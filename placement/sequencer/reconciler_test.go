@@ -106,7 +106,7 @@ func (m *elasticModel) send(node uint64, msg *placementpb.ToSequencer) {
 
 func (m *elasticModel) subscribe(node uint64) {
 	m.sessions[node]++
-	m.send(node, &placementpb.ToSequencer{Body: &placementpb.ToSequencer_Subscribe{Subscribe: &placementpb.Subscribe{MaxVersion: 7, StoredVersion: 7}}})
+	m.send(node, &placementpb.ToSequencer{Body: &placementpb.ToSequencer_Subscribe{Subscribe: &placementpb.Subscribe{MaxVersion: uint32(placementpb.MaxVersion)}}})
 }
 
 func (m *elasticModel) progress(d *rangepb.RangeDescriptor) (all []*rangepb.ReplicaProgress) {

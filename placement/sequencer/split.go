@@ -19,6 +19,7 @@ type splits struct {
 	controlled interface {
 		Put(control.Range)
 		Split(left, right control.Range)
+		SplitRequested(id uint64) bool
 		MergeRequested(leftID, rightID uint64) bool
 	}
 	authentication interface{ permits(permit uint64) bool }
@@ -36,17 +37,17 @@ type splits struct {
 }
 
 // OrderSplit implements control.Ranges.
-func (s *splits) OrderSplit(id uint64, nodes []uint64, byLoad bool, parts int) bool {
+func (s *splits) OrderSplit(order *placementpb.SplitOrder, nodes []uint64) bool {
 	var n *node
 	for _, nodeID := range nodes {
-		if holder := s.sessions.get(nodeID); holder != nil && (n == nil || nodeID == s.registrations.Leader(id)) {
+		if holder := s.sessions.get(nodeID); holder != nil && (n == nil || nodeID == s.registrations.Leader(order.RangeId)) {
 			n = holder
 		}
 	}
 	if n == nil {
 		return false
 	}
-	order := &placementpb.SplitOrder{RangeId: id, Epoch: s.directory.get(id).desc.Epoch, ByLoad: byLoad, LeftShare: float32(parts/2) / float32(max(parts, 2)), KeepTransactions: parts > 0}
+	order.Epoch = s.directory.get(order.RangeId).desc.Epoch
 	s.speech.reply(n, s.speech.to(n, &placementpb.FromSequencer_SplitOrder{SplitOrder: order}), 0, s.directory.barrier)
 	return true
 }
@@ -113,7 +114,7 @@ func (s *splits) split(x *ledger, r *splitRequest) {
 		return
 	}
 	y := s.directory.split(x, r.key)
-	y.desc.AutomaticStart = r.automatic
+	y.desc.AutomaticStart = r.automatic && !s.controlled.SplitRequested(x.id)
 	s.controlled.Split(x.forControl(), y.forControl())
 	left, right := x.desc, y.desc
 	cmd := &placementpb.Split{Left: left, Right: right, Revision: x.last}

@@ -63,7 +63,6 @@ func (s *Sequencer) commit(n *node, raw *placementpb.ToSequencer, t *placementpb
 		}
 	}
 	s.leasing.decided(t, barrier)
-	s.control.Directory.Committed(t.Participants)
 }
 
 // judgeCommit says why a node's transaction is refused, 0 if it is not, and the barrier on which that rests.

@@ -10,7 +10,6 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
-	"github.com/hawser-kv/hawser/internal/capacity/rangesize"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -107,7 +106,7 @@ func takeReplicas(given *adminpb.ClusterSettings, into *placementpb.Settings) (u
 // lastKnownSettings returns the settings by a node's own list of the members.
 func lastKnownSettings(members *placementpb.NodeList) *adminpb.ClusterSettings {
 	replicas := members.GetHeader().GetReplicas()
-	return clusterSettings(replicas, rangesize.Settings(members, cmp.Or(int(replicas), placementpb.AutoReplicas)))
+	return clusterSettings(replicas, members.GetHeader().GetSettings())
 }
 
 // clusterSettings fills in the defaults. replicas is 0 if it is unknown.

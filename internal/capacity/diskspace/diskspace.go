@@ -80,6 +80,17 @@ func (u Usage) Capacity() int64 {
 	return u.above(float64(IsClear(u.ReserveBytes())), 1)
 }
 
+// Size returns how much the node could hold if it held nothing else: its disk, or its quota if that is less. It is 0 if both are unknown.
+func (u Usage) Size() int64 {
+	switch {
+	case u.unreadable():
+		return int64(min(u.Quota, largest))
+	case u.Quota > 0:
+		return int64(min(float64(u.Quota), u.disk()))
+	}
+	return int64(u.disk())
+}
+
 // largest keeps sums of the results far from overflowing.
 const largest = math.MaxInt64 / 4
 

@@ -1,0 +1,138 @@
+package planner
+
+import (
+	"cmp"
+	"slices"
+)
+
+// Survival is how many failures a group outlasts, whichever members or zones they hit.
+type Survival struct{ Nodes, Zones int }
+
+// Below reports whether s is less than other in either respect.
+func (s Survival) Below(other Survival) bool { return s.Nodes < other.Nodes || s.Zones < other.Zones }
+
+// Least returns the lower of two in each respect.
+func (s Survival) Least(other Survival) Survival {
+	return Survival{min(s.Nodes, other.Nodes), min(s.Zones, other.Zones)}
+}
+
+// survivalOf returns the survival of a group with so many voters, of which those in some zones work. A member without a zone
+// may be in any, so it fails with the first.
+func survivalOf(zones []string, voters int) Survival {
+	spare := len(zones) - (voters/2 + 1)
+	var sizes []int
+	unknown := 0
+	for i, zone := range zones {
+		switch {
+		case zone == "":
+			unknown++
+		case slices.Index(zones, zone) == i:
+			sizes = append(sizes, occurrences(zones, zone))
+		}
+	}
+	slices.Sort(sizes)
+	s := Survival{Nodes: max(spare, 0)}
+	spare -= unknown
+	for _, size := range slices.Backward(sizes) {
+		spare -= size
+		s.Zones += count(spare >= 0)
+	}
+	return s
+}
+
+func occurrences(zones []string, zone string) (n int) {
+	for _, z := range zones {
+		n += count(z == zone)
+	}
+	return n
+}
+
+// Survival returns that of a group. A voter on a member that is down for a moment still counts.
+func (l Layout) Survival(g *Group) Survival { return l.SurvivalAfter(g, 0, nil) }
+
+// SurvivalAfter returns the survival of a group once the node from has lost its vote and the member to has got one. Either
+// may be absent. A move in progress counts as finished.
+func (l Layout) SurvivalAfter(g *Group, from uint64, to *Member) Survival {
+	zones, voters := make([]string, 0, 8), 0
+	incoming, old := g.Desc.Move()
+	for _, r := range g.Desc.Replicas {
+		if r.NodeId == from || r == old || r.Learner && r != incoming {
+			continue
+		}
+		voters++
+		m := l.member(r.NodeId)
+		failed := m == nil || m.Lost || m.Down && m.Role.Leaving() || slices.Contains(g.Corrupt, r.ReplicaId)
+		if !failed {
+			zones = append(zones, m.Zone)
+		}
+	}
+	if to != nil {
+		zones, voters = append(zones, to.Zone), voters+1
+	}
+	return survivalOf(zones, voters)
+}
+
+// Reachable returns the best survival that the members allow the ranges of a layout.
+func (l Layout) Reachable() Survival {
+	var available, chosen []string
+	for i := range l.members {
+		if m := &l.members[i]; l.isCandidate(m) {
+			available = append(available, m.Zone)
+		}
+	}
+	for len(chosen) < l.voters && len(available) > 0 {
+		zone := slices.MinFunc(available, func(a, b string) int {
+			return cmp.Or(count(a == "")-count(b == ""), occurrences(chosen, a)-occurrences(chosen, b))
+		})
+		at := slices.Index(available, zone)
+		available, chosen = slices.Delete(available, at, at+1), append(chosen, zone)
+	}
+	return survivalOf(chosen, len(chosen))
+}
+
+// Hazards is a set of ways in which a step does harm.
+type Hazards uint8
+
+// The hazards. Only the first can be accepted.
+const (
+	LowersSurvival Hazards = 1 << iota
+	BreaksRule
+	OverfillsDisk
+)
+
+// Judge returns the hazards of giving a member a replica of a group, in place of the one on the node from. That is 0 for a
+// replica that the group lacks, which may also use the member's margin. Every new replica passes here, whoever has asked for it.
+func (l Layout) Judge(g *Group, from uint64, to *Member) (found Hazards) {
+	l = l.For(g.Desc)
+	if from != 0 && l.SurvivalAfter(g, from, to).Below(l.Survival(g)) {
+		found |= LowersSurvival
+	}
+	// A lost replica that breaks the rule may be rebuilt on a member that does too.
+	source := l.member(from)
+	wasBroken := source != nil && source.Lost && !l.admits(source)
+	losesLeader := l.prefers(source) && !l.prefers(to) && l.lacksLeader(g.Desc, from)
+	mustGo := source == nil || source.Lost || source.Draining || slices.Contains(g.Corrupt, g.Desc.ReplicaOn(from).GetReplicaId())
+	if !l.admits(to) && !wasBroken || losesLeader && !mustGo {
+		found |= BreaksRule
+	}
+	if from != 0 && to.Room < g.Bytes || from == 0 && !to.canHold(g) {
+		found |= OverfillsDisk
+	}
+	return found
+}
+
+// accepted returns the hazards that an operator has accepted for the move of a replica that must leave its node. A drain, a rule
+// and a label need consent if no member could keep the survival. They do not cover a member that could, and is down or full.
+func (l Layout) accepted(g *Group, from uint64) Hazards {
+	source := l.member(from)
+	if source == nil || !source.Draining && l.admits(source) {
+		return 0
+	}
+	for i := range l.members {
+		m := &l.members[i]
+		if l.isCandidate(m) && !m.Lost && g.Desc.ReplicaOn(m.NodeID) == nil && l.Judge(g, from, m)&LowersSurvival == 0 {
+			return 0
+		}
+	}
+	return LowersSurvival
+}
