@@ -136,6 +136,8 @@ type Config struct {
 	NoStrictReconfigCheck bool
 	// Zone is the failure domain of this member, or empty.
 	Zone string
+	// Labels are written as KEY=VALUE, and may include the zone. Read both with ApplyLabels.
+	Labels []string
 	// MaxLearners bounds the learner members, NoLearners for none. Read it with LearnerLimit.
 	MaxLearners int
 	// ForceNewCluster makes a member whose cluster has no quorum the only member of a new cluster.

@@ -79,6 +79,7 @@ func (c *Config) clusterOptions() []option {
 			&c.InitialClusterToken, checkNotBlank).byDefault(DefaultClusterToken),
 		c.replicasOption(),
 		textOption("zone", "failure domain of this member; the replicas of a range are spread over zones", &c.Zone, checkZone),
+		c.labelOption(),
 		invertedOption("strict-reconfig-check", "reject membership changes that would lose quorum", &c.NoStrictReconfigCheck),
 		c.maxLearnersOption().byDefault(1),
 		millisecondsOption("heartbeat-interval", "Raft heartbeat interval in milliseconds",

@@ -41,17 +41,17 @@ func NewSource(fs *pflag.FlagSet) *Source {
 	s := &Source{HasData: func(string) bool { return false }, fs: fs}
 	fs.StringVar(&s.configFile, "config-file", "", configFileUsage)
 	for _, o := range options {
-		s.declare(o.name, o.usage, o.kind)
+		s.declare(o.name, o.usage, &textValue{kind: o.kind, repeatable: o.repeatable})
 	}
 	for _, o := range foreignOptions {
-		s.declare(o.name, o.reason, o.kind).Hidden = true
+		s.declare(o.name, o.reason, &textValue{kind: o.kind}).Hidden = true
 	}
 	return s
 }
 
-func (s *Source) declare(name, usage string, k kind) *pflag.Flag {
-	f := s.fs.VarPF(&textValue{kind: k}, name, "", usage)
-	if k == boolean {
+func (s *Source) declare(name, usage string, v *textValue) *pflag.Flag {
+	f := s.fs.VarPF(v, name, "", usage)
+	if v.kind == boolean {
 		f.NoOptDefVal = "true"
 	}
 	return f
@@ -60,13 +60,21 @@ func (s *Source) declare(name, usage string, k kind) *pflag.Flag {
 // textValue keeps the text of a flag; it is checked in Load, with all others,
 // so that all problems are reported and not only the first.
 type textValue struct {
-	text string
-	kind kind
+	text       string
+	kind       kind
+	repeatable bool
 }
 
-func (v *textValue) Set(s string) error { v.text = s; return nil }
-func (v *textValue) String() string     { return v.text }
-func (v *textValue) Type() string       { return v.kind.String() }
+func (v *textValue) Set(s string) error {
+	if v.repeatable && v.text != "" {
+		s = v.text + "," + s
+	}
+	v.text = s
+	return nil
+}
+
+func (v *textValue) String() string { return v.text }
+func (v *textValue) Type() string   { return v.kind.String() }
 
 // Load returns the configuration with defaults filled in, and warnings to log.
 // environ is the process environment, as of os.Environ. The error lists every

@@ -87,6 +87,7 @@ var accepted = []struct {
 	{"initial-cluster-token", "tok", func(c Config) bool { return c.InitialClusterToken == "tok" }},
 	{"replicas", "5", func(c Config) bool { return c.Replicas == 5 }},
 	{"zone", "eu-west-1a", func(c Config) bool { return c.Zone == "eu-west-1a" }},
+	{"label", "disk=nvme,pool=a", func(c Config) bool { return slices.Equal(c.Labels, []string{"disk=nvme", "pool=a"}) }},
 	{"replicas", "auto", func(c Config) bool { return c.Replicas == ReplicasAuto }},
 	{"initial-root-password", "pw", func(c Config) bool { return c.InitialRootPassword == "pw" }},
 	{"accept-proxies", "true", func(c Config) bool { return c.AcceptProxies }},

@@ -45,7 +45,7 @@ func (c *Config) Validate() error {
 	if c.AcceptJoins && c.InitialClusterToken == DefaultClusterToken {
 		problems = append(problems, errDefaultToken)
 	}
-	return errors.Join(append(problems, c.checkAudit(), c.checkTLS(), c.checkListenTwice())...)
+	return errors.Join(append(problems, c.checkLabels(), c.checkAudit(), c.checkTLS(), c.checkListenTwice())...)
 }
 
 // validateBootstrap checks the settings that only a node without data needs.

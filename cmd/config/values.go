@@ -36,6 +36,8 @@ type option struct {
 	protective bool
 	// switchable: 0 switches it off.
 	switchable bool
+	// repeatable: a second flag adds to the list of the first.
+	repeatable bool
 }
 
 // byDefault gives the option a default.

@@ -50,22 +50,25 @@ func (m *members) Change(ctx context.Context, r *placementpb.MemberRequest) (*pl
 // Incarnation names the data directory: see membership.OpenIncarnation.
 func (c *Core) Incarnation() []byte { return slices.Clone(c.incarnation) }
 
-// Join waits for the sequencer and puts this node on record as self. Then the node may serve. One
-// that is refused ends, now or later.
+// Join waits for the sequencer and puts this node on record as self, whose labels become its configured
+// ones. Then the node may serve. One that is refused ends, now or later.
 func (c *Core) Join(t *background.Task, self *placementpb.Node) error {
 	if err := c.AwaitSequencer(t); err != nil {
 		return err
 	}
+	self.ConfiguredLabels = self.AllLabels()
 	return membership.Join(t, c.Client, self, c.founding, c.Meta.MetaStatus)
 }
 
 // self is this node as others are to know it.
 func (n *Node) self() *placementpb.Node {
-	return &placementpb.Node{
+	self := &placementpb.Node{
 		NodeId: n.core.NodeID, Name: validText(n.cfg.Name),
 		PeerUrls: config.URLStrings(n.cfg.InitialAdvertisePeerURLs), ClientUrls: config.URLStrings(n.cfg.AdvertiseClientURLs),
-		Version: config.Version, Incarnation: n.core.Incarnation(), Zone: n.cfg.Zone,
+		Version: config.Version, Incarnation: n.core.Incarnation(),
 	}
+	n.cfg.ApplyLabels(self)
+	return self
 }
 
 // validText replaces what is no UTF-8, as etcd does: no message could carry it.

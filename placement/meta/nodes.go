@@ -14,14 +14,16 @@ import (
 const IncarnationBytes = 16
 
 // Registered returns what is on record of a node after it has said what it is: its peer URLs are those
-// that it had before. If nothing changes, the record is nil. A refusal is not 0.
+// that it had before, and its labels follow keepLabels. If nothing changes, the record is nil. A refusal is not 0.
+// Before RulesVersion the labels are taken unchecked and as they are, because an earlier release does so.
 //
 // Who is not on record is no member. But a cluster that was made by a node alone has
 // nobody on record before that node registers.
 func (s *State) Registered(n *placementpb.Node) (record *placementpb.Node, refusal placementpb.RefusalReason) {
 	known := s.members.Get(n.GetNodeId())
+	hasRules := s.Version() >= placementpb.RulesVersion
 	switch {
-	case checkNode(n) != "" || !n.Started():
+	case checkNode(n) != "" || !n.Started() || hasRules && placementpb.CheckLabels(n.ConfiguredLabels) != nil:
 		return nil, placementpb.RefusalReason_REFUSAL_REASON_INVALID
 	case len(s.members.Nodes) == 0:
 		return n, 0
@@ -35,6 +37,9 @@ func (s *State) Registered(n *placementpb.Node) (record *placementpb.Node, refus
 	record.AutoPromote, record.Successor = known.AutoPromote, known.Successor
 	if len(known.PeerUrls) > 0 {
 		record.PeerUrls = known.PeerUrls
+	}
+	if hasRules {
+		keepLabels(record, known)
 	}
 	if proto.Equal(known, record) {
 		return nil, 0
