@@ -102,6 +102,13 @@ groups:
         annotations:
           summary: A move, merge, drain or repair cannot make progress.
           runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/reference/cli.md#list-and-cancel-jobs
+      - alert: HawserRuleBroken
+        expr: hawser_cluster_rule_broken{job=~"hawser.*"} > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: The planner cannot meet a placement rule.
+          runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/reference/rules.md#a-broken-rule
       - alert: HawserPlannerOff
         expr: hawser_cluster_planner_enabled{job=~"hawser.*"} == 0
         for: 30m

@@ -190,6 +190,18 @@ tests:
               runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/reference/cli.md#list-and-cancel-jobs
   - interval: 1m
     input_series:
+      - {series: 'hawser_cluster_rule_broken{job="hawser", instance="n1", rule="events"}', values: 0+0x10 1+0x60}
+    alert_rule_test:
+      - {alertname: HawserRuleBroken, eval_time: 11m, exp_alerts: []}
+      - alertname: HawserRuleBroken
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {job: hawser, instance: n1, rule: events, severity: warning}
+            exp_annotations:
+              summary: The planner cannot meet a placement rule.
+              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/reference/rules.md#a-broken-rule
+  - interval: 1m
+    input_series:
       - {series: 'hawser_cluster_planner_enabled{job="hawser", instance="n1"}', values: 1+0x10 0+0x60}
     alert_rule_test:
       - {alertname: HawserPlannerOff, eval_time: 11m, exp_alerts: []}

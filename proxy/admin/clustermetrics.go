@@ -91,6 +91,11 @@ func (v *clusterView) collect(out logging.Samples, st *adminpb.ClusterStatusResp
 		out.Gauge("hawser_cluster_bytes", "Size of one copy of the data, including old versions.", float64(*st.Bytes))
 		out.Gauge("hawser_cluster_imbalance_ratio", "Largest deviation of a node's bytes from the mean, as a fraction of the mean.", st.GetImbalance())
 	}
+	for _, s := range v.planner.GetRules() {
+		broken := s.Broken != "" && len(st.Rules) > 0 // Other problems stand for a plain default rule.
+		out.Flag("hawser_cluster_rule_broken", "1 if the planner cannot bring the ranges into line with a placement rule.", broken, "rule", s.Rule.GetName())
+		out.Gauge("hawser_cluster_rule_pending_ranges", "Ranges that do not yet obey their placement rule.", float64(s.PendingRanges), "rule", s.Rule.GetName())
+	}
 	if st.Jobs == nil {
 		return
 	}

@@ -40,6 +40,8 @@ type clusterView struct {
 	moves []*adminpb.TenantMove
 	// tls is only collected for ClusterStatus.
 	tls []*adminpb.ServerTLS
+	// rulesOfHidden has the rule of each range by its id, once hideKeys has replaced the bounds. It is nil before.
+	rulesOfHidden map[uint64]*placementpb.Rule
 }
 
 // statusService shows the state of the cluster to root and to operators.
@@ -83,6 +85,7 @@ func (v *clusterView) status() *adminpb.ClusterStatusResponse {
 		Health: "healthy", ClusterId: v.id, ClusterVersion: uint32(v.version), Quorum: v.quorum, SequencerNodeId: v.sequencer,
 		Ranges: uint64(len(v.ranges)), Nodes: v.nodeStatuses(), Backup: v.backup, Follow: v.follow, MetaVoters: v.metaVoters,
 		Settings: v.settings(), Scrub: v.scrubStatus(), TenantMoves: v.moves, Tls: v.tls,
+		Rules: v.rules(), ZoneFailuresSurvived: v.zoneFailuresSurvived(),
 	}
 	if v.planner != nil {
 		resp.Bytes, resp.Imbalance = &v.planner.Bytes, new(imbalance(resp.Nodes))
@@ -101,7 +104,7 @@ func (v *clusterView) status() *adminpb.ClusterStatusResponse {
 		meta, ranges = uint32(max(0, r.metaMargin)), uint32(max(0, r.rangeMargin))
 	}
 	resp.FailuresSurvived, resp.MetaFailuresSurvived, resp.RangeFailuresSurvived = min(meta, ranges), &meta, &ranges
-	resp.FailuresWanted = r.tolerance.failuresWanted()
+	resp.FailuresWanted = r.tolerance.failuresWanted(r.goals)
 	resp.Fence = r.report.Fence
 	resp.Problems = v.problems(resp, r)
 	if len(resp.Problems) > 0 {
@@ -174,6 +177,7 @@ func (v *clusterView) nodeStatuses() (nodes []*adminpb.NodeStatus) {
 	replicas := replicaCounts(v.ranges)
 	for _, m := range v.nodes.GetNodes() {
 		n := &adminpb.NodeStatus{NodeId: m.NodeId, Name: m.Name, Release: m.Version, Zone: m.Zone, Role: roleWord(m.Role), Draining: m.Draining, Replicas: replicas[m.NodeId]}
+		n.Labels = placementpb.FormatLabels(m.AllLabels())
 		if load := v.loads[m.NodeId]; load != nil {
 			n.Alive, n.Leaders, n.DiskUsed, n.DiskFree = true, new(uint64(len(load.Leads))), &load.DiskUsed, &load.DiskFree
 			n.ClockSkewMs = load.ClockSkewMs
@@ -223,9 +227,9 @@ func imbalance(nodes []*adminpb.NodeStatus) float64 {
 // replication is the state of all Raft groups.
 type replication struct {
 	tolerance tolerance
-	// target is the number of voters that each range can have with the present members, or 0 if it is unknown.
-	target int
-	// underReplicated ranges have fewer working voters than that, or than tolerance needs. repairable are the former.
+	// goals are those of the rules, by name.
+	goals map[string]replicaGoal
+	// underReplicated ranges have fewer working voters than their goal's target, or than it needs. repairable are the former.
 	unavailable, underReplicated, repairable []uint64
 	// metaMargin is the number of working voters above a majority in the meta group, and rangeMargin
 	// the least in any range. A node that is catching up or has a stalled disk counts in no group.
@@ -237,14 +241,15 @@ type replication struct {
 	report availability.Report
 }
 
-// replication counts the voters that answer and are neither corrupt nor behind. If the setting
-// replicas is unknown, each range's own voters are its target.
+// replication counts the voters that answer and are neither corrupt nor behind. If a rule's number
+// of replicas is unknown, each range's own voters are its target.
 func (v *clusterView) replication() replication {
 	settings := v.settings()
 	voting := placementpb.NonLearners(v.nodes.GetNodes())
 	survey := availability.Survey{Members: v.nodes, MetaVoters: v.metaVoters, Ranges: v.ranges, Loads: v.loads, Serving: v.quorum}
-	r := replication{target: min(int(settings.GetReplicas()), len(voting)), rangeMargin: len(voting), lostOn: map[uint64]uint64{}, report: survey.Diagnose()}
+	r := replication{rangeMargin: len(voting), lostOn: map[uint64]uint64{}, report: survey.Diagnose()}
 	r.tolerance = toleranceOf(v.nodes, settings)
+	r.goals = v.replicaGoals(settings, r.tolerance)
 	for x := range survey.RangeStates() {
 		r.rangeMargin = min(r.rangeMargin, x.CaughtUp-x.Majority())
 		if reason := x.Reason(); reason == availability.NodesDown || reason == availability.ReplicaCorrupt {
@@ -252,13 +257,14 @@ func (v *clusterView) replication() replication {
 				r.lostOn[replica.NodeId] = cmp.Or(r.lostOn[replica.NodeId], x.Desc.RangeId)
 			}
 		}
+		goal := r.goals[v.ruleOf(x.Desc).Name]
 		switch id := x.Desc.RangeId; {
 		case x.Reason() != "" || slices.Contains(r.report.Fence.GetRangeIds(), id):
 			r.unavailable = append(r.unavailable, id)
-		case x.Working < cmp.Or(r.target, x.Voters):
+		case x.Working < cmp.Or(goal.target, x.Voters):
 			r.underReplicated = append(r.underReplicated, id)
 			r.repairable = append(r.repairable, id)
-		case x.Working < r.tolerance.needed:
+		case x.Working < goal.needed:
 			r.underReplicated = append(r.underReplicated, id)
 		}
 	}
@@ -269,9 +275,15 @@ func (v *clusterView) replication() replication {
 	size := min(len(voting), max(placementpb.MaxMetaVoters, len(v.metaVoters)))
 	r.metaMargin = size - (size/2 + 1)
 	for _, node := range voting {
-		if load := v.loads[node]; load == nil || load.CatchingUp || load.DiskStalled {
+		if !v.works(node) {
 			r.metaMargin--
 		}
 	}
 	return r
+}
+
+// works reports whether a node answers, has caught up, and has a disk that is not stalled.
+func (v *clusterView) works(node uint64) bool {
+	load := v.loads[node]
+	return load != nil && !load.CatchingUp && !load.DiskStalled
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 // nodeService lists the members.
@@ -30,7 +31,7 @@ func (s *nodeService) ListNodes(ctx context.Context, _ *adminpb.ListNodesRequest
 		load := loads[m.NodeId]
 		resp.Nodes = append(resp.Nodes, &adminpb.NodeInfo{
 			NodeId: m.NodeId, Name: m.Name, PeerUrls: m.PeerUrls, ClientUrls: m.ClientUrls, Version: m.Version,
-			Replicas: replicas[m.NodeId], Zone: m.Zone, Role: roleWord(m.Role), Draining: m.Draining,
+			Replicas: replicas[m.NodeId], Zone: m.Zone, Role: roleWord(m.Role), Draining: m.Draining, Labels: placementpb.FormatLabels(m.AllLabels()),
 			Alive: load != nil, Leaders: uint64(len(load.GetLeads())), DiskUsed: load.GetDiskUsed(), DiskFree: load.GetDiskFree(),
 		})
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/capacity/diskspace"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
@@ -42,7 +43,9 @@ func withoutBounds(d *rangepb.RangeDescriptor) *rangepb.RangeDescriptor {
 // hideKeys replaces the bounds of the view's ranges, and its errors that may quote a key.
 func (v *clusterView) hideKeys() {
 	v.ranges = slices.Clone(v.ranges)
+	v.rulesOfHidden = make(map[uint64]*placementpb.Rule, len(v.ranges))
 	for i, d := range v.ranges {
+		v.rulesOfHidden[d.RangeId] = v.nodes.Rules().For(d.Start)
 		v.ranges[i] = withoutBounds(d)
 	}
 	hide := func(text *string) {

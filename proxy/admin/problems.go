@@ -17,8 +17,9 @@ import (
 )
 
 const (
-	// listedRanges and listedJobs bound what a status names one by one.
+	// These bound what a status names one by one.
 	listedRanges = 10
+	listedNodes  = 10
 	listedJobs   = 3
 )
 
@@ -50,7 +51,7 @@ func (v *clusterView) problems(st *adminpb.ClusterStatusResponse, r replication)
 	for _, n := range st.Nodes {
 		found = append(found, v.nodeProblems(n, st.Settings, r.lostOn[n.NodeId])...)
 	}
-	found = slices.Concat(found, v.feedProblems(), v.toleranceProblems(r.tolerance), v.zoneProblems())
+	found = slices.Concat(found, v.feedProblems(), v.toleranceProblems(r.tolerance), v.zoneProblems(), ruleProblems(st.Rules))
 	if len(r.repairable) > 0 {
 		p := found.add("ranges-under-replicated", "hawser job list", "Working voters are below the target in %d of %d ranges.", len(r.repairable), st.Ranges)
 		p.RangeIds = firstRanges(r.repairable)

@@ -18,6 +18,12 @@ type ruleService struct {
 	access  Access
 	planner *plannerClient
 	members memberList
+	usage   usageSource
+}
+
+// usageSource measures the keys under a prefix.
+type usageSource interface {
+	Usage(context.Context, *adminpb.UsageRequest) (*adminpb.UsageResponse, error)
 }
 
 // SetRule creates or replaces a rule.
@@ -31,7 +37,19 @@ func (s *ruleService) SetRule(ctx context.Context, r *adminpb.SetRuleRequest) (*
 	}
 	return s.change(ctx, &placementpb.PlacementRequest{
 		Action: placementpb.PlacementRequest_ACTION_SET_RULE, Rule: rule, DryRun: r.DryRun, Accepted: acceptedRisks(r),
+		PrefixBytes: s.prefixBytes(ctx, rule.Prefix),
 	})
+}
+
+// prefixBytes measures a prefix for the preview, or returns 0. It may fail, because a rule may be the cure of an outage.
+func (s *ruleService) prefixBytes(ctx context.Context, prefix []byte) uint64 {
+	if len(prefix) == 0 {
+		return 0
+	}
+	ctx, cancel := halfDeadline(ctx, answerTimeout)
+	defer cancel()
+	usage, _ := s.usage.Usage(ctx, &adminpb.UsageRequest{Prefix: prefix})
+	return uint64(max(0, usage.GetRoot().GetBytes()))
 }
 
 // RemoveRule gives a rule's keys back to the rule of the next shorter prefix.

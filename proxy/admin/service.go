@@ -71,7 +71,7 @@ func New(c Config) *Service {
 		upgradeService:  &upgradeService{access: c.Access, version: c.ClusterVersion, cluster: c.Cluster, members: c.Members},
 
 		placementService: &placementService{access: c.Access, planner: planner, members: c.Members, version: c.ClusterVersion},
-		ruleService:      &ruleService{access: c.Access, planner: planner, members: c.Members},
+		ruleService:      &ruleService{access: c.Access, planner: planner, members: c.Members, usage: c.Inspector},
 		settingsService:  &settingsService{access: c.Access, planner: planner, members: c.Members, router: c.Router, requestTimeout: c.RequestTimeout},
 		jobService:       &jobService{access: c.Access, planner: planner, members: c.Members, refusal: c.Refusal, requestTimeout: c.RequestTimeout},
 		policyService:    &policyService{access: c.Access, planner: planner, policy: c.Policy, router: c.Router},

@@ -37,22 +37,30 @@ func toleranceOf(members *placementpb.NodeList, settings *adminpb.ClusterSetting
 	default:
 		asked = min(max(peak, 1), replicas)
 	}
-	t.needed = 2*failuresOf(asked) + 1
+	t.needed = votersFor(asked)
 	return t
 }
 
 // failuresOf returns how many failures a Raft group of n voters survives.
 func failuresOf(n int) int { return (n - 1) / 2 }
 
+// votersFor returns the fewest voters that survive as many failures as n do.
+func votersFor(n int) int { return 2*failuresOf(n) + 1 }
+
 // neededInMeta is needed, for the meta group.
 func (t tolerance) neededInMeta() int { return min(t.needed, placementpb.MaxMetaVoters) }
 
-// failuresWanted returns how many failures the whole cluster should survive, or nil if that is unknown.
-func (t tolerance) failuresWanted() *uint32 {
+// failuresWanted returns how many failures the whole cluster should survive, or nil if that is unknown. It is
+// the least that any rule asks for.
+func (t tolerance) failuresWanted(goals map[string]replicaGoal) *uint32 {
 	if t.needed == 0 {
 		return nil
 	}
-	return new(uint32(failuresOf(t.neededInMeta())))
+	needed := t.neededInMeta()
+	for _, goal := range goals { // in any order: the least
+		needed = min(needed, goal.needed)
+	}
+	return new(uint32(failuresOf(needed)))
 }
 
 // toleranceProblems returns what would limit the failures survived even if all members were up. Their

@@ -133,6 +133,9 @@ func noteMembers(note note, before, after *placementpb.NodeList) {
 		case old.Draining && !m.Draining:
 			note(membership, m.NodeId, "Member %s takes replicas again.", name)
 		}
+		if labels := labelsText(m.AllLabels()); old.GetVersion() != "" && labels != labelsText(old.AllLabels()) {
+			note(membership, m.NodeId, "The labels of member %s are now %s.", name, labels)
+		}
 		if old.GetVersion() != "" && old.Version != m.Version {
 			note(upgrade, m.NodeId, "%s now runs release %s.", name, m.Version)
 		}

@@ -9,7 +9,7 @@ import (
 )
 
 // keyInMessage matches all from where a message quotes a key. Members of any release may have logged it.
-var keyInMessage = regexp.MustCompile(`(?s)^(Range \d+ was split off|Range \d+|The quota)(?: at |, which began at | of ).*`)
+var keyInMessage = regexp.MustCompile(`(?s)^(Range \d+ was split off|Range \d+|The quota|The rule \S+)(?: at |, which began at | of ).*`)
 
 // WithoutKeys returns a copy whose events quote no key or prefix.
 func WithoutKeys(resp *adminpb.ListEventsResponse) *adminpb.ListEventsResponse {

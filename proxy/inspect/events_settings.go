@@ -33,7 +33,7 @@ func noteSettings(note note, before, after settings) {
 	}
 }
 
-// settingsOf returns the cluster settings that are set. replicas is the default of that setting.
+// settingsOf returns the rules, and the cluster settings that are set. replicas is the default of that setting.
 func settingsOf(members *placementpb.NodeList, replicas uint32) settings {
 	all := settings{"The setting replicas": fmt.Sprint(cmp.Or(members.GetHeader().GetReplicas(), replicas))}
 	stored := members.GetHeader().GetSettings()
@@ -43,7 +43,35 @@ func settingsOf(members *placementpb.NodeList, replicas uint32) settings {
 	for name, value := range fieldsOf(stored.GetTenantDefaults()) {
 		all["The setting tenant-"+strings.Replace(name, "history-bytes", "history-quota", 1)] = value
 	}
+	for _, rule := range stored.GetRules().All() {
+		name := "The rule " + rule.Name
+		if len(rule.Prefix) > 0 {
+			name += " of " + adminpb.KeyText(rule.Prefix)
+		}
+		all[name] = ruleText(rule)
+	}
 	return all
+}
+
+// ruleText leaves out the replicas of the default rule, which are a setting.
+func ruleText(rule *placementpb.Rule) string {
+	var parts []string
+	if rule.Replicas != 0 {
+		parts = append(parts, fmt.Sprint("replicas ", rule.Replicas))
+	}
+	add := func(verb string, labels []*placementpb.Label) {
+		if len(labels) > 0 {
+			parts = append(parts, verb+" "+labelsText(labels))
+		}
+	}
+	add("require", rule.Require)
+	add("forbid", rule.Forbid)
+	add("leader", rule.Leader)
+	return cmp.Or(strings.Join(parts, ", "), "without labels")
+}
+
+func labelsText(labels []*placementpb.Label) string {
+	return cmp.Or(strings.Join(placementpb.FormatLabels(labels), " "), "none")
 }
 
 // boundsNotIn returns the quotas of prefixes and the limits of users that p has and other does not.

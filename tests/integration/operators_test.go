@@ -77,7 +77,7 @@ func TestOperatorSeesTheStateButNoKey(t *testing.T) {
 		}
 	}
 	slices.Sort(served)
-	if got, want := strings.Join(served, " "), "ClusterStatus DescribeRange GetSettings ListEvents ListJobs ListNodes ListRanges RangeMap ServerInfo Top UpgradeStatus"; got != want {
+	if got, want := strings.Join(served, " "), "ClusterStatus DescribeRange GetSettings ListEvents ListJobs ListNodes ListRanges ListRules RangeMap ServerInfo Top UpgradeStatus"; got != want {
 		t.Errorf("an operator may call %s, want %s", got, want)
 	}
 	for what, err := range map[string]error{
