@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/inspect"
 )
@@ -36,11 +37,11 @@ func (k boundKind) parse(text string) (*int64, error) {
 	case strings.HasPrefix(text, "-"):
 		return nil, errors.New("must not be negative")
 	case k == sizeBound:
-		size, err := parseByteSize(text)
+		size, err := config.ParseByteSize(text)
 		if err != nil {
 			return nil, err
 		}
-		n = *size
+		n = uint64(size)
 	case err != nil:
 		return nil, errors.New(`must be a whole number, or "none"`)
 	}

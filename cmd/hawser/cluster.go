@@ -57,13 +57,15 @@ func (st clusterStatus) json() object {
 		with("scrub", nullUnless(st.Scrub != nil, scrubStatusJSON(st.Scrub))).
 		with("bottleneck", nullUnless(st.Bottleneck != nil, fields(st.Bottleneck, "node_id", "resource", "percent", "cause", "range_id,omitempty", "advice"))).
 		with("warnings", each(st.Warnings, warning)).
-		with("tls_files", tlsFilesJSON(st.Tls))
+		with("tls_files", tlsFilesJSON(st.Tls)).
+		and(st, "zone_failures_survived,null").
+		with("rules", each(st.Rules, ruleStatusJSON))
 }
 
 func nodeStatusJSON(n *adminpb.NodeStatus) object {
 	return fields(n, "id=node_id", "name", "zone", "role", "draining", "alive", "catching_up", "unfit_reason", "replicas",
 		"leaders,null", "bytes,null", "writes_per_second,null", "disk_used_bytes=disk_used,null", "disk_free_bytes=disk_free,null",
-		"clock_skew_ms,null", "load_percent,null", "load_resource")
+		"clock_skew_ms,null", "load_percent,null", "load_resource", "labels")
 }
 
 // tlsFilesJSON returns the files of all servers in one list.
@@ -169,6 +171,8 @@ func (st clusterStatus) printText(out *output, all bool) {
 	}
 	if zone := st.onlyZone(); zone != "" {
 		survives += fmt.Sprintf("; the loss of zone %q would stop the cluster", zone)
+	} else if zones := st.ZoneFailuresSurvived; zones != nil {
+		survives += "; " + risk.Amount(*zones, "zone failure")
 	}
 	summary := [][]string{
 		{"Nodes", st.nodesText() + ", " + sequencer},
@@ -183,6 +187,9 @@ func (st clusterStatus) printText(out *output, all bool) {
 	if len(st.MetaVoters) > 0 && len(st.Nodes) > placementpb.MaxMetaVoters {
 		voters := each(st.MetaVoters, func(id uint64) string { return printable(nodeName(id, names)) })
 		summary = slices.Insert(summary, 1, []string{"Meta voters", strings.Join(voters, ", ")})
+	}
+	if len(st.Rules) > 0 && st.Bytes != nil { // Without sizes, the rules have no figures either.
+		summary = append(summary, []string{"Rules", rulesText(st.Rules)})
 	}
 	if b := st.Bottleneck; b != nil {
 		text := fmt.Sprintf("%s of %s at %d%%. %s", b.Resource, nodeName(b.NodeId, names), b.Percent, b.Advice)

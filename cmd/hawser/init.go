@@ -28,9 +28,10 @@ Further hosts, such as a load balancer or a wildcard, are added to its certifica
 		Args:    cobra.MinimumNArgs(2),
 	}
 	settings := cmd.Flags().StringArray("set", nil, "KEY=VALUE for the configuration files, or KEY= to leave one out; may be repeated")
+	labels := cmd.Flags().StringArray("label", nil, "[NAME:]KEY=VALUE, a label of one node or of all that are named here; may be repeated")
 	addCAFlags(cmd, &plan.CAs)
 	addValidityFlag(cmd, &plan.Validity)
-	cmd.RunE = func(_ *cobra.Command, args []string) error { return a.initialize(plan, *settings, args) }
+	cmd.RunE = func(_ *cobra.Command, args []string) error { return a.initialize(plan, *settings, *labels, args) }
 	return cmd
 }
 
@@ -66,7 +67,7 @@ func addValidityFlag(cmd *cobra.Command, validity *time.Duration) {
 }
 
 // initialize is `hawser init`. It completes the plan of the flags.
-func (a *app) initialize(plan pki.Plan, settings, args []string) error {
+func (a *app) initialize(plan pki.Plan, settings, labels, args []string) error {
 	dir := args[0]
 	if strings.Contains(filepath.Base(dir), "=") || dir == "" {
 		return failf(exitUsage, "the first argument is the directory to write, as in `hawser init production n1=10.0.0.1`")
@@ -77,6 +78,9 @@ func (a *app) initialize(plan pki.Plan, settings, args []string) error {
 			return failf(exitUsage, "%w", err)
 		}
 		plan.Nodes = append(plan.Nodes, n)
+	}
+	if err := labelPlannedNodes(plan.Nodes, labels); err != nil {
+		return err
 	}
 	plan.Settings = map[string]string{}
 	for _, setting := range settings {
@@ -94,6 +98,24 @@ func (a *app) initialize(plan pki.Plan, settings, args []string) error {
 		a.printNextSteps(func(name string) string { return shellWord(filepath.Join(dir, name)) }, done)
 	}
 	return err
+}
+
+// labelPlannedNodes gives the nodes the labels that are written as [NAME:]KEY=VALUE.
+func labelPlannedNodes(nodes []pki.Node, labels []string) error {
+	for _, text := range labels {
+		name, label := cutLabelTarget(text)
+		used := false
+		for i, n := range nodes {
+			if name == "" || name == n.Name {
+				nodes[i].Labels = append(n.Labels, label)
+				used = true
+			}
+		}
+		if !used {
+			return failf(exitUsage, "--label=%s names none of the given nodes", printable(text))
+		}
+	}
+	return nil
 }
 
 // printNextSteps says what to do next. path returns a file of the directory, as a word for the shell.

@@ -23,6 +23,7 @@ var jsonCommands = []string{
 	"range list", "range describe 1", "range split k", "range check", "range move 1 name name --no-wait", "range merge 1 --no-wait",
 	"rebalance --dry-run", "job list", "job cancel x", "quota list", "limit list", "tenant list", "tenant status a", "user connections u",
 	"follow status", "follow check", "upgrade status", "upgrade finish",
+	"rule list", "rule set name --dry-run", "rule remove name --no-wait", "node label name a=b c-",
 }
 
 // fillFunc returns the value of a field that is no message, or an invalid value to leave it out.

@@ -19,7 +19,7 @@ const replicationPatience = 10 * time.Minute
 const statusPatience = time.Minute
 
 // replicationObstacles are the kinds of problem, besides the critical ones, that can keep a range from its target.
-var replicationObstacles = []string{"too-few-voters", "node-down", "node-not-started", "node-unfit", "disk-low", "disk-full", "snapshot-too-large", "job-blocked", "planner-off"}
+var replicationObstacles = []string{"too-few-voters", "node-down", "node-not-started", "node-unfit", "disk-low", "disk-full", "snapshot-too-large", "job-blocked", "rule-broken", "planner-off"}
 
 // replicationObstacle returns why waiting for replicas may be in vain, or "". The state of a drained node is no reason.
 func replicationObstacle(st *adminpb.ClusterStatusResponse) string {

@@ -39,7 +39,7 @@ var clusterSettings = slices.Concat(placementSettings, backupSettings, tenantSet
 
 var placementSettings = []setting{
 	{"replicas", parseReplicas, replicasText},
-	fieldSetting("range-max-bytes", func(s *adminpb.ClusterSettings) **uint64 { return &s.RangeMaxBytes }, parseByteSize, inspect.SizeText),
+	fieldSetting("range-max-bytes", func(s *adminpb.ClusterSettings) **uint64 { return &s.RangeMaxBytes }, parseSizeLimit, sizeLimitText),
 	fieldSetting("merge-after", func(s *adminpb.ClusterSettings) **uint64 { return &s.MergeAfterMs }, parseDelay, delayText),
 	fieldSetting("repair-after", func(s *adminpb.ClusterSettings) **uint64 { return &s.RepairAfterMs }, parseDelay, delayText),
 	fieldSetting("planner", func(s *adminpb.ClusterSettings) **bool { return &s.Planner }, parseSwitch, switchText),
@@ -115,7 +115,7 @@ func clusterSetCommand(e env) *cobra.Command {
   replicas=N|auto            voting replicas of each range; auto is one per member, up to five;
                              a lower number deletes the extra replicas at once, and
                              the command waits for those of a higher one
-  range-max-bytes=SIZE       a larger range is split; for example 64MiB
+  range-max-bytes=SIZE|off   a larger range is split; for example 64MiB
   merge-after=DURATION|off   how long two small ranges are idle before they are merged
   repair-after=DURATION|off  how long a node is down before its replicas are rebuilt elsewhere
   planner=on|off             off stops automatic repair, splits, balancing and merges
@@ -201,9 +201,23 @@ func replicasText(s *adminpb.ClusterSettings) string {
 	return decimal(uint64(*s.Replicas))
 }
 
-func parseByteSize(text string) (*uint64, error) {
+// parseSizeLimit returns bytes, 0 for off.
+func parseSizeLimit(text string) (*uint64, error) {
+	if text == "off" {
+		return new(uint64(0)), nil
+	}
 	size, err := config.ParseByteSize(text)
-	return new(uint64(size)), err
+	if err != nil {
+		return nil, fmt.Errorf("%w; or off", err)
+	}
+	return new(uint64(size)), nil
+}
+
+func sizeLimitText(bytes uint64) string {
+	if bytes == 0 {
+		return "off"
+	}
+	return inspect.SizeText(bytes)
 }
 
 // parseDelay returns milliseconds, 0 for off. It rejects a duration of zero, which could mean

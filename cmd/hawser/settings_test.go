@@ -10,7 +10,7 @@ import (
 func TestSettingsAreParsedAndPrintedAlike(t *testing.T) {
 	for given, want := range map[string]string{
 		"replicas=auto": "auto", "replicas=3": "3", "replicas=5": "5",
-		"range-max-bytes=16MiB": "16MiB", "range-max-bytes=1.5gib": "1536MiB", "range-max-bytes=1MB": "1000000", "range-max-bytes=65536": "64KiB",
+		"range-max-bytes=off": "off", "range-max-bytes=16MiB": "16MiB", "range-max-bytes=1.5gib": "1536MiB", "range-max-bytes=1MB": "1000000", "range-max-bytes=65536": "64KiB",
 		"merge-after=off": "off", "merge-after=1h": "1h", "merge-after=90m": "1h30m", "merge-after=1h0m5s": "1h0m5s",
 		"repair-after=1500ms": "1.5s", "repair-after=10m": "10m", "repair-after=1d": "24h", "merge-after=1d12h": "36h", "planner=off": "off", "planner=on": "on",
 		"backup-url=s3://bucket/a": "s3://bucket/a", "backup-url=/mnt/a": "/mnt/a", "backup-url=off": "off", "backup-interval=90s": "1m30s",

@@ -35,7 +35,7 @@ Kubernetes. They retry until --timeout, and are safe to interrupt and repeat.`)
 	prepare := &cobra.Command{
 		Use:   "prepare [SETTING=VALUE...]",
 		Short: "Drain and remove the members whose pods are about to go",
-		Long: `Run it before the StatefulSet changes. The settings are only validated.
+		Long: `Run it before the StatefulSet changes. The settings and labels are only validated.
 
 If ` + currentReplicasVariable + ` is no more than --replicas, a cluster that does not answer is no error:
 the change may be its repair. ` + defaultReplicasVariable + ` stands in if that variable is not set;
@@ -55,6 +55,7 @@ make it 0 if the command also runs before the first installation.`,
 		f.StringVar(&h.set.name, "name", "", "name of the StatefulSet; required")
 		f.StringVar(&h.set.domain, "domain", "", "DNS name of its headless Service, as in the peer URLs; required")
 		f.IntVar(&h.set.replicas, "replicas", 0, "its new number of pods; required")
+		f.StringArrayVar(&h.labelFlags, "label", nil, "ORDINAL:KEY=VALUE, a label of one pod's member; may be repeated")
 		durationVar(f, &h.timeout, "timeout", 5*time.Minute, "how long to keep trying")
 		cmd.AddCommand(sub)
 	}
@@ -69,6 +70,9 @@ type hook struct {
 	checkHealth, enableAuth bool
 	// settings is nil if none is given.
 	settings *adminpb.ClusterSettings
+	// labels are those of labelFlags, by the pod's ordinal.
+	labelFlags []string
+	labels     map[int][]string
 
 	// said is the last line of progress.
 	said string
@@ -90,6 +94,9 @@ func (h *hook) command(run func(context.Context) error) runFunc {
 			if h.settings, err = parseSettings(args); err != nil {
 				return err
 			}
+		}
+		if h.labels, err = labelsByOrdinal(h.labelFlags); err != nil {
+			return err
 		}
 		if err := h.conn.readEnvironment(); err != nil {
 			return err
@@ -167,7 +174,11 @@ func (h *hook) reconcile(ctx context.Context) error {
 			return err
 		})
 	}
-	for _, step := range append(steps, h.settleMembers) {
+	steps = append(steps, h.settleMembers)
+	if len(h.labels) > 0 {
+		steps = append(steps, h.labelMembers)
+	}
+	for _, step := range steps {
 		if err := h.repeat(ctx, step, isRejected); err != nil {
 			return err
 		}

@@ -98,6 +98,8 @@ func TestHooksOnAClusterThatDoesNotServe(t *testing.T) {
 		{"prepare --replicas=3", "many", exitUsage, "not a number"},
 		{"prepare --replicas=3 planner=maybe", "3", exitUsage, "on or off"},
 		{"prepare --replicas=3 backup-interval=1ms", "3", exitUsage, "at least 100ms"},
+		{"prepare --replicas=3 --label=first:a=b", "3", exitUsage, "ORDINAL:KEY=VALUE"},
+		{"prepare --replicas=3 --label=0:a=b --label=0:a=c", "3", exitUsage, "two values"},
 		{"prepare --replicas=0", "3", exitUsage, "above zero"},
 		{"reconcile --replicas=3 --timeout=100ms", "", exitPrecondition, "not finished"},
 		{"reconcile --replicas=3 --enable-auth", "", exitUsage, rootPasswordVariable},

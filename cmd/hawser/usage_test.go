@@ -36,7 +36,7 @@ func TestSingleDashFlagsAndTheirValues(t *testing.T) {
 
 func TestHelpDescribesEverydayCommandsAndNamesTheRest(t *testing.T) {
 	_, short, _ := execute(t, "", "--help")
-	for _, want := range []string{"\nSet up a cluster:\n  cert ", "\n  undo ", "\nPlace data: job, range, rebalance\n", "\n  --data-dir ", `"hawser --help-all"`} {
+	for _, want := range []string{"\nSet up a cluster:\n  cert ", "\n  undo ", "\nPlace data: job, range, rebalance, rule\n", "\n  --data-dir ", `"hawser --help-all"`} {
 		if !strings.Contains(short, want) {
 			t.Errorf("no %q in:\n%s", want, short)
 		}

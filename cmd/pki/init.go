@@ -39,6 +39,8 @@ type Node struct {
 	Name string
 	// Hosts are all named by its certificates. It listens and is reached at the first.
 	Hosts []string
+	// Labels are added to those of its settings. Each is written as KEY=VALUE.
+	Labels []string
 	// port is that for clients. The next two are for peers and for metrics.
 	port int
 }
@@ -93,6 +95,20 @@ func settingsOf(values map[string]string) settings {
 		s[key] = node
 	}
 	return s
+}
+
+// addLabels extends the setting label, which may be a list or a text with commas.
+func (s settings) addLabels(labels []string) {
+	if len(labels) == 0 {
+		return
+	}
+	list := yaml.Node{Kind: yaml.SequenceNode, Content: slices.Clone(s["label"].Content)}
+	for _, label := range append([]string{s["label"].Value}, labels...) {
+		if label != "" {
+			list.Content = append(list.Content, &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: label})
+		}
+	}
+	s["label"] = list
 }
 
 func readSettings(path string, required ...string) (s settings, _ error) {
@@ -200,6 +216,11 @@ func Init(path string, plan Plan) (Outcome, error) {
 	}
 	done.Added = added
 	done.Notes = d.Notes
+	for _, n := range plan.Nodes {
+		if len(n.Labels) > 0 && !slices.ContainsFunc(added, func(other Node) bool { return other.Name == n.Name }) {
+			done.Notes = append(done.Notes, fmt.Sprintf("%s exists and keeps its labels; `hawser node label` changes them.", n.Name))
+		}
+	}
 	return done, nil
 }
 
@@ -351,6 +372,7 @@ func (n Node) configuration(shared settings, overrides map[string]string, peerUR
 		delete(s, "join") // A single node has nobody to ask.
 	}
 	maps.Copy(s, settingsOf(overrides))
+	s.addLabels(n.Labels)
 	maps.DeleteFunc(s, func(_ string, v yaml.Node) bool { return v.Kind == yaml.ScalarNode && v.Value == "" })
 	if s["name"].Value != n.Name {
 		return nil, errors.New("the setting name belongs to each node, and cannot be set")

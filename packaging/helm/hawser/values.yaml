@@ -39,6 +39,13 @@ topology:
   # Nodes without the label then get no pod.
   required: false
 
+# Labels of the members, for placement rules.
+memberLabels:
+  # For --label, such as {disk: nvme}.
+  all: {}
+  # For `hawser node label`, such as {"3": {pool: events}}. Removing one here does not remove it from the member.
+  byOrdinal: {}
+
 tls:
   # For clients and peers. Fixed at installation, like the source.
   enabled: false

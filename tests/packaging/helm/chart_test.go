@@ -84,6 +84,8 @@ func TestBadValuesAreRejected(t *testing.T) {
 		"proxy.replicaCount=-1":                 "replicaCount",
 		"probes.liveness.failureThreshold=1":    "failureThreshold",
 		"extraArgs={zone}":                      "extraArgs",
+		"memberLabels.all.-disk=a":              "-disk",
+		"memberLabels.byOrdinal.first.pool=a":   "first",
 		"fullnameOverride=Hawser":               "fullnameOverride",
 		"monitoring.alerts=true":                "needs monitoring.serviceMonitor",
 		`podLabels.app\.kubernetes\.io/name=x`:  "app.kubernetes.io/name",
@@ -153,6 +155,19 @@ func TestSettingsReachTheHook(t *testing.T) {
 		"planner=on", "range-max-bytes=134217728", "repair-after=10m", "replicas=3", "backup-url=s3://bucket/prefix", "backup-interval=1m",
 		"backup-full-interval=12h", "backup-retention=30d", "backup-hold=off", "backup-recipients=age1first,age1second",
 	})
+}
+
+func TestLabelsReachTheMembersAndTheHook(t *testing.T) {
+	requireTools(t)
+	objects := render(t, chart, everything)
+	labels := func(kind, name string) []string {
+		args := find[struct {
+			Spec struct{ Template pod }
+		}](t, objects, kind, name).Spec.Template.Spec.Containers[0].Args
+		return slices.DeleteFunc(args, func(arg string) bool { return !strings.HasPrefix(arg, "--label=") })
+	}
+	wantEqual(t, "members", labels("StatefulSet", prefix), []string{"--label=disk=nvme"})
+	wantEqual(t, "hook", labels("Job", prefix+"-hook"), []string{"--label=3:pool=events", "--label=4:pool=events", "--label=4:rack=7"})
 }
 
 func TestEncryptionIsTurnedOffOnlyOnRequest(t *testing.T) {

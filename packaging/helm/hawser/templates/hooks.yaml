@@ -61,6 +61,11 @@ spec:
             {{- else if .Values.auth.enabled }}
             - --enable-auth
             {{- end }}
+            {{- range $ordinal, $labels := (.Values.memberLabels).byOrdinal }}
+            {{- range $key, $value := $labels }}
+            - {{ print "--label=" $ordinal ":" $key "=" $value | quote }}
+            {{- end }}
+            {{- end }}
             {{- range $settings }}
             - {{ quote . }}
             {{- end }}

@@ -30,6 +30,9 @@ spec:
           args:
             - --name=$(POD)
             - --zone=$(ZONE)
+            {{- range $key, $value := (.Values.memberLabels).all }}
+            - {{ print "--label=" $key "=" $value | quote }}
+            {{- end }}
             - --data-dir=/var/lib/hawser/data
             - --advertise-client-urls={{ $scheme }}://$(POD).{{ include "hawser.podDomain" . }}:2379
             - --listen-peer-urls={{ $scheme }}://0.0.0.0:2380

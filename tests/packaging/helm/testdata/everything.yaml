@@ -5,6 +5,7 @@ clusterDomain: cluster.example
 settings: {replicas: 3, range-max-bytes: 134217728, planner: on, repair-after: 10m}
 persistence: {size: 1.5Ti, storageClass: fast}
 topology: {required: true}
+memberLabels: {all: {disk: nvme}, byOrdinal: {"3": {pool: events}, 4: {pool: events, rack: "7"}}}
 tls: {enabled: true, extraDNSNames: [db.example], extraIPAddresses: [192.0.2.1]}
 auth: {enabled: true}
 backup:
