@@ -73,10 +73,3 @@ func OfWrites(count, bytes float64) float64 { return count + bytes/bytesPerWrite
 
 // OfReads returns the work of some reads, in small writes.
 func OfReads(count, bytes float64) float64 { return count/readsPerWrite + bytes/bytesPerWrite }
-
-// LeftShare returns the share of a range's load that a split leaves on the left, if the range is to end in
-// so many equal parts. Fewer than two count as two.
-func LeftShare(parts int) float64 {
-	parts = max(parts, 2)
-	return float64(parts/2) / float64(parts)
-}
