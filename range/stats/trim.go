@@ -22,7 +22,7 @@ type trimming struct {
 }
 
 // coldEdge returns a boundary between the coldest stretch of a range and its other keys, or nil if the work is
-// spread over them. The buckets tile the range. Of two edges it takes the one that has less data beyond it.
+// spread over them. The buckets tile the range. Of two edges it takes the one that has more work beyond it.
 func coldEdge(buckets []usage.Bucket, samples []load.Sample) []byte {
 	var total int64
 	for _, b := range buckets {
@@ -48,10 +48,18 @@ func coldEdge(buckets []usage.Bucket, samples []load.Sample) []byte {
 			first, end, best = runStart, i+1, run
 		}
 	}
+	beyond := 0.0 // the work after the stretch, less that before it
+	for i, w := range work {
+		if i < first {
+			beyond -= w
+		} else if i >= end {
+			beyond += w
+		}
+	}
 	switch {
 	case end-first == 0 || end-first == len(buckets):
 		return nil
-	case first == 0 || end < len(buckets) && len(buckets)-end < first:
+	case first == 0 || end < len(buckets) && beyond > 0:
 		return buckets[end].Span.Start
 	}
 	return buckets[first].Span.Start
