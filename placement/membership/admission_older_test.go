@@ -18,7 +18,7 @@ func TestAMemberEndsOnlyIfItsQuorumNeedsAnOlderRelease(t *testing.T) {
 	}
 	a := NewAdmission(AdmissionConfig{
 		ClusterID: 7, Founding: Alone(1), Members: NewView(1, incarnation(1), list), Recorded: func() *placementpb.NodeList { return list },
-		MetaVoters: func() []uint64 { return []uint64{1, 2, 3} }, HasQuorum: func() bool { return false },
+		MetaVoters: func() []uint64 { return []uint64{1, 2, 3} }, HasQuorum: func() bool { return false }, StoredVersion: 8,
 	})
 	for i, step := range []struct {
 		node          uint64
@@ -28,6 +28,9 @@ func TestAMemberEndsOnlyIfItsQuorumNeedsAnOlderRelease(t *testing.T) {
 		err := a.Take(step.node, &placementpb.IntroduceResponse{Incarnation: incarnation(step.node), TakesPart: true, StoredVersion: step.version})
 		if errors.As(err, new(OlderPeerError)) != step.refused || (a.cfg.Members.Excluded() != nil) != step.ends {
 			t.Errorf("answer %d: %v, and the member ends with %v", i, err, a.cfg.Members.Excluded())
+		}
+		if want := []placementpb.Version{8, 7, 7, 7}[i]; a.LowestVersion() != want {
+			t.Errorf("answer %d: the lowest version is %d, want %d", i, a.LowestVersion(), want)
 		}
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"testing"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -47,4 +49,23 @@ func TestFormat3IsWhatItWas(t *testing.T) {
 	checkRecording(t, "testdata/format3_version.txt",
 		[]*placementpb.MetaCommand{bootstrap(), setVersion(2, bytes.Repeat([]byte{'s'}, placementpb.TokenSecretBytes))},
 		"cluster=7 bound=1 compacted=-1 next=2\nr1@1[,) active=false mark=1\n")
+}
+
+// Release 0.9.0 has set field 6, which is reserved now. A rollback finds it again.
+func TestSettingsWithCopysetsOpenWhole(t *testing.T) {
+	settings := &placementpb.Settings{PlannerOff: new(true)}
+	settings.ProtoReflect().SetUnknown([]byte{6 << 3, 1})
+	m := newMachine(t)
+	m.must(bootstrap())
+	m.must(&placementpb.MetaCommand{Epoch: 3, Command: &placementpb.MetaCommand_ChangeMembers{ChangeMembers: &placementpb.NodeList{
+		Header: &placementpb.MembershipHeader{Generation: 1, Replicas: 3, NextMetaReplica: 2, Settings: settings},
+		Nodes:  []*placementpb.Node{{NodeId: 1, MetaReplica: 1, PeerUrls: []string{"http://a:1"}}},
+	}}})
+	loaded, err := Load(m.db)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := loaded.Members().Header.Settings; !proto.Equal(got, settings) || got.Check(1) != nil {
+		t.Errorf("loaded %v", got)
+	}
 }

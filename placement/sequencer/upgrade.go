@@ -32,6 +32,11 @@ type upgrade struct {
 
 	stepTicks int
 
+	upgradeProgress
+}
+
+// upgradeProgress is how far the attempts of one term have come.
+type upgradeProgress struct {
 	// step is what cuts ask of the nodes, or nil without an attempt. It is immutable.
 	step *placementpb.UpgradeStep
 	// attempts counts those of this term. age is the ticks since the step began.

@@ -16,6 +16,8 @@ type upgradeNode struct {
 	max uint32
 	// down: it hears nothing.
 	down bool
+	// raised: its data directory is at the next version. readOnly: it cannot get there.
+	raised, readOnly bool
 
 	session uint64
 	told    *placementpb.ClusterVersion
@@ -108,10 +110,18 @@ func (c *upgradeCluster) deliver(id uint64, m *placementpb.FromSequencer) {
 	if v := m.GetCut().GetClusterVersion(); v != nil {
 		n.told = v
 	}
+	if step := m.GetCut().GetUpgrade(); step != nil {
+		n.raised = n.raised || step.Prepare != 0 && !n.readOnly
+		report := &placementpb.VersionReport{Attempt: step.Attempt, StoredVersion: uint32(placementpb.MinVersion)}
+		if n.raised {
+			report.StoredVersion = uint32(placementpb.MaxVersion)
+		}
+		c.send(id, &placementpb.ToSequencer{Body: &placementpb.ToSequencer_VersionReport{VersionReport: report}})
+	}
 }
 
 func TestUpgradeRequestSucceedsUpToTheCommittedVersion(t *testing.T) {
-	c := newClusterServingAt(t, placementpb.MinVersion, current(), current())
+	c := newClusterServingAt(t, placementpb.MaxVersion, current(), current())
 	for version := range placementpb.MaxVersion + 2 {
 		c.send(2, &placementpb.ToSequencer{Body: &placementpb.ToSequencer_Upgrade{Upgrade: &placementpb.UpgradeRequest{Id: uint64(version), Version: uint32(version)}}})
 		c.settle()
