@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 func upgradeCommand(a *app) *cobra.Command {
@@ -16,14 +17,19 @@ func upgradeCommand(a *app) *cobra.Command {
 	a.addWithOutput(cmd, &cobra.Command{
 		Use:   "status",
 		Short: "Show the cluster version and what each member supports",
-		Long:  `Ask a member that runs the new release. The command needs no quorum.`,
-		Args:  cobra.NoArgs,
-		RunE:  showing(e, (*admin).UpgradeStatus, e.printUpgradeStatus),
+		Long: `A cluster from release 0.9.0 stays at version 7, and can roll back, until "hawser upgrade finish".
+Ask a member that runs the new release. The command needs no quorum.`,
+		Args: cobra.NoArgs,
+		RunE: showing(e, (*admin).UpgradeStatus, e.printUpgradeStatus),
 	}, &cobra.Command{
 		Use:   "finish",
 		Short: "Raise the cluster version, which ends the option to roll back",
-		Long: `Every member must be running the new release. Afterwards earlier releases refuse
-the data directories. Repeating the command is safe.`,
+		Long: `Raise the cluster version to 8 while the cluster serves. That version brings placement rules,
+changes of labels, and moves that keep their zones at every step.
+
+Every member must be running the new release, and so must each connected standalone proxy.
+Otherwise the command names them and changes nothing. Afterwards earlier releases refuse the data
+directories, and cannot join as members or proxies. Repeating the command is safe.`,
 		Args: cobra.NoArgs,
 		RunE: showing(e, (*admin).FinishUpgrade, e.printUpgrade),
 	})
@@ -51,6 +57,9 @@ func (e env) printUpgradeStatus(resp *adminpb.UpgradeStatusResponse) {
 		next = fmt.Sprintf("To raise it, every member must be running and support version %d.", resp.TargetVersion)
 	}
 	e.out.line("\nThe cluster version is %d. %s", resp.ClusterVersion, next)
+	if pending && placementpb.Version(resp.TargetVersion) == placementpb.RulesVersion {
+		e.out.line("Version %d brings placement rules, changes of labels, and moves that keep their zones at every step.", resp.TargetVersion)
+	}
 }
 
 // printUpgrade prints the answer of `upgrade finish`.

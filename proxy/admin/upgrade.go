@@ -94,6 +94,19 @@ func upgradeBlockers(members *placementpb.NodeList, loads map[uint64]*placementp
 	return blockers
 }
 
+// upgradeWarnings tells of a cluster version that can still rise. It is no problem, so that a rolling restart can wait for a healthy cluster.
+func (v *clusterView) upgradeWarnings() (found problemList) {
+	if v.version == 0 || v.version >= placementpb.MaxVersion {
+		return nil
+	}
+	command, purpose := "hawser upgrade finish", "once you no longer need to roll back"
+	if len(upgradeBlockers(v.nodes, v.loads)) > 0 {
+		command, purpose = "hawser upgrade status", "to see which members are old or down"
+	}
+	found.add("upgrade-unfinished", command, "The cluster version is %d, so placement rules are not available yet. Run '%s' %s.", v.version, command, purpose)
+	return found
+}
+
 var obstacleTexts = map[placementpb.UpgradeObstacle]string{
 	placementpb.UpgradeObstacle_UPGRADE_OBSTACLE_OLD_RELEASE:  "runs an older release (upgrade it)",
 	placementpb.UpgradeObstacle_UPGRADE_OBSTACLE_UNREACHABLE:  "does not answer (start it, or remove it from the cluster)",
