@@ -226,7 +226,7 @@ upgrade: build bin/releases/$(RELEASE)/hawser bin/releases/$(OLD_RELEASE)/hawser
 .PHONY: upgrade-latest
 upgrade-latest: build bin/releases/$(RELEASE)/hawser ## a rolling upgrade of three nodes from the latest release, rollbacks, and a mixed start
 	HAWSER_BINARY=$(CURDIR)/bin/hawser HAWSER_RELEASES=$(CURDIR)/bin/releases \
-		go test -count=1 -vet=off -v -timeout $(TEST_TIMEOUT) -run '^Test(RollingUpgrade|Rollback|MixedStartOfANewCluster)$$' -skip '^TestRollingUpgrade$$/5' $(TESTFLAGS) ./tests/e2e/upgrade
+		go test -count=1 -vet=off -v -timeout $(TEST_TIMEOUT) -run '^Test(RollingUpgrade|Rollback|MixedStartOfANewCluster|MemberThatJoinsBeforeTheRaiseCanRollBack)$$' -skip '^TestRollingUpgrade$$/5' $(TESTFLAGS) ./tests/e2e/upgrade
 
 .PHONY: many-members
 many-members: build bin/releases/$(RELEASE)/hawser ## under load: grow to thirty members, kill two and shrink; upgrade and roll back twelve; 100,000 watchers (needs iproute2)

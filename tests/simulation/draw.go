@@ -316,7 +316,7 @@ func (d drawing) operations(o *Options) {
 		o.Steps = smallSteps
 	}
 	if d.has(oldVersion) {
-		o.StoredVersion = oneOf[uint32](d.Case, "version", 1, 2, 3, 4, 5, 6)
+		o.StoredVersion = oneOf[uint32](d.Case, "version", 1, 2, 3, 4, 5, 6, 7)
 	}
 	if d.has(longOutage) { // as many seeds for each order of magnitude
 		o.OutageLasts = time.Duration(float64(longestOutage) * math.Pow(1000, -d.rng("outage length").Float64()))

@@ -22,7 +22,7 @@ const (
 	memberChanges  Feature = "member-changes"
 	recoveries     Feature = "recoveries"
 	backupSchedule Feature = "backups"
-	oldVersion     Feature = "old-version" // each data directory is migrated at its first start
+	oldVersion     Feature = "old-version" // the cluster begins at version 7, perhaps with migrated directories, and is upgraded
 	spareNodes     Feature = "spare-nodes" // three replicas on more than three nodes
 	noSpares       Feature = "no-spares"   // every node has every range
 	fiveVoters     Feature = "five-voters"

@@ -37,6 +37,9 @@ func (w *world) finish() error {
 	if err := w.finishOperations(); err != nil {
 		return err
 	}
+	if err := w.finishUpgrade(); err != nil {
+		return err
+	}
 	// A failover of the sequencer, of a range's leader or of a session may leave a gap. A hand-over
 	// counts as one if a slow disk, a silent stream or a late message keeps a node from acting in time (R2).
 	w.run.Dense = w.stats.Crashes+w.stats.CommitCrashes+w.stats.CompactionCrashes+w.stats.InstallCrashes+

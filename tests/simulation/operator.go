@@ -48,11 +48,11 @@ func newOperator(w *world) *operator {
 	return o
 }
 
-// addBesideLateFounder stops the last founder once its session has raised the cluster version, and
+// addBesideLateFounder stops the last founder once all have had a session, and
 // adds a member.
 func (o *operator) addBesideLateFounder() {
 	w := o.w
-	if slices.ContainsFunc(w.nodes, func(n *simNode) bool { return n.down || n.core.Version.Current() < placementpb.MaxVersion }) {
+	if slices.ContainsFunc(w.nodes, func(n *simNode) bool { return n.down || !n.core.Version.Known() }) {
 		w.time.after(tickInterval, o.addBesideLateFounder)
 		return
 	}

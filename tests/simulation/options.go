@@ -153,6 +153,7 @@ type Options struct {
 	// AutoCompaction is the window of periodic auto-compaction; 0: none.
 	AutoCompaction time.Duration
 	// StoredVersion is the cluster version in whose format data directories are made; 0: the newest.
+	// Otherwise the cluster is upgraded during the run.
 	StoredVersion uint32
 	// BoundStep is the least by which the sequencer raises its bound; 0: 32, so that short runs have raises.
 	BoundStep int64

@@ -45,6 +45,7 @@ const (
 	passedProbe
 	silentStream
 	failedRead
+	finishedUpgrade
 	replacedPod
 	twinProbed
 	lateFounderReturns
@@ -117,7 +118,7 @@ var sightingNames = [sightingCount]string{
 	"compaction while a read is in flight", "crash of the sequencer together with a range leader",
 	"quorum that needs a survivor which missed a split", "expired lease that waits for an unavailable range",
 	"quorum that waits for a snapshot", "range without a quorum during an outage", "lasting slow link", "outage of an hour or more",
-	"member removal during an outage", "probe during an outage", "silent stream", "read error",
+	"member removal during an outage", "probe during an outage", "silent stream", "read error", "finished upgrade",
 	"member replaced by --join", "second process at one address", "return of a founder that never registered",
 	"progress response for several watchers", "transactions that retry on a healthy key and a lost one", "fence that a stalled range keeps",
 	"put refused by a prefix quota", "snapshot whose sender falls silent", "promotion beside a lost range",

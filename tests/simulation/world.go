@@ -179,6 +179,9 @@ func newWorld(opt Options) (*world, error) {
 			return nil, err
 		}
 	}
+	if opt.StoredVersion != 0 {
+		w.upgradeSoon()
+	}
 	w.openStreams()
 	if w.pods == nil {
 		w.addProxies()

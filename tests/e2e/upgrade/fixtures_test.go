@@ -102,6 +102,7 @@ func TestDataOfEarlierReleasesOpens(t *testing.T) {
 			s := f.start(t, compat.HawserBinary(t), dir)
 			f.verify(t, s)
 			awaitMigrated(t, s.endpoints[0])
+			succeed(t, s.endpoints[0], "upgrade", "finish")
 			s.stop(syscall.SIGTERM)
 			s = f.start(t, compat.HawserBinary(t), dir)
 			f.verify(t, s)

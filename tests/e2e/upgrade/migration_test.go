@@ -2,6 +2,7 @@ package upgrade
 
 import (
 	"context"
+	"fmt"
 	"os/exec"
 	"slices"
 	"strings"
@@ -25,14 +26,20 @@ func oldClusters() []fixture {
 	return slices.DeleteFunc(slices.Clone(fixtures), func(f fixture) bool { return f.nodes == 1 || f.version >= placementpb.MinVersion })
 }
 
-// awaitMigrated waits until all members say that they and the cluster are at this release's version.
+// awaitMigrated waits until all members say that they and the cluster are at the lowest version of this release.
 func awaitMigrated(t *testing.T, endpoint string) {
 	t.Helper()
+	awaitVersion(t, endpoint, placementpb.MinVersion)
+}
+
+// awaitVersion waits until all members say that they and the cluster are at a version.
+func awaitVersion(t *testing.T, endpoint string, version placementpb.Version) {
+	t.Helper()
 	var out string
-	testcluster.Wait(t, func() string { return "the migration:\n" + out }, func() bool {
+	testcluster.Wait(t, func() string { return fmt.Sprintf("version %d:\n%s", version, out) }, func() bool {
 		out, _ = hawser(t, endpoint, "upgrade", "status", "-o", "json")
 		members := strings.Count(out, `"data_version"`)
-		return strings.Contains(out, `"cluster_version": 7`) && members > 0 && strings.Count(out, `"data_version": 7`) == members
+		return strings.Contains(out, fmt.Sprint(`"cluster_version": `, version)) && members > 0 && strings.Count(out, fmt.Sprint(`"data_version": `, version)) == members
 	})
 }
 
@@ -152,22 +159,34 @@ func TestMixedStartAfterTheClusterHasMigrated(t *testing.T) {
 	awaitMigrated(t, s.endpoints[0])
 }
 
+// The first quorum has a founder of the earlier release. Whichever release gets the sequencer, the cluster begins at version 7.
 func TestMixedStartOfANewCluster(t *testing.T) {
 	old, current := releasedBinary(t, latestRelease), compat.HawserBinary(t)
-	for _, earlier := range []int{1, 2} {
+	for _, tc := range []struct {
+		earlier int
+		// slow is the release that is slow to stand for election.
+		slow string
+	}{{1, current}, {2, current}, {1, old}} {
 		f, dir, s := fixture{nodes: 3}, testcluster.Dir(t), newServers(t)
 		for n := 1; n <= f.nodes; n++ {
-			if n <= earlier {
-				s.launch(t, old, dir, f.flags(n), ports.Loopback(t))
-			} else { // It is slow to stand for election, so that the earlier release gets the sequencer.
-				s.launch(t, current, dir, append(f.flags(n), "--election-timeout", "10000"), ports.Loopback(t))
+			binary, flags := current, f.flags(n)
+			if n <= tc.earlier {
+				binary = old
+			}
+			if binary == tc.slow {
+				flags = append(flags, "--election-timeout", "10000")
+			}
+			s.launch(t, binary, dir, flags, ports.Loopback(t))
+			if n > 1 {
+				s.await(t)
 			}
 		}
-		s.await(t)
 		for _, endpoint := range s.endpoints {
 			must(t)(connect(t, "", "", endpoint).Put(t.Context(), "key", endpoint))
 		}
-		awaitMigrated(t, s.endpoints[0])
+		if out, _ := hawser(t, s.endpoints[f.nodes-1], "upgrade", "status"); !strings.Contains(out, "The cluster version is 7.") {
+			t.Errorf("%+v:\n%s", tc, out)
+		}
 		s.stop(syscall.SIGKILL)
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/tests/compat"
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
@@ -57,23 +58,24 @@ func TestClusterThatAnEarlierReleaseRestoredKeepsWorking(t *testing.T) {
 	want, err := os.ReadFile(restoredAnswers)
 	check(t, err)
 	binary := compat.HawserBinary(t)
-	// serve returns the revision of a write to the node in a directory.
-	serve := func(dir string) int64 {
+	// serve returns the revision of a write to the node in a directory, which must be at a cluster version.
+	serve := func(dir string, version placementpb.Version) int64 {
 		s := restoredNode.start(t, binary, dir)
 		defer s.stop(syscall.SIGTERM)
 		c := restoredNode.root(t, s.endpoints[0])
 		if got := describeCopy(t, c); got != string(want) {
 			t.Fatalf("the node answers\n%s\nthe release answered\n%s", got, want)
 		}
+		awaitVersion(t, s.endpoints[0], version)
 		put, err := c.Put(t.Context(), "~later", "1")
 		check(t, err)
 		return put.Header.Revision
 	}
 	dir := unpack(t, restoredArchive)
-	seen := serve(dir)
+	seen := serve(dir, placementpb.MinVersion)
 	again := testcluster.Dir(t)
 	restoreNode(t, binary, dir, again)
-	if revision := serve(again); revision <= seen {
+	if revision := serve(again, placementpb.MaxVersion); revision <= seen {
 		t.Errorf("a second restore continues at revision %d, and clients have seen %d", revision, seen)
 	}
 }

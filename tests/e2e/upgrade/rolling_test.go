@@ -14,6 +14,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/tests/compat"
 	"github.com/hawser-kv/hawser/tests/support/processes"
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
@@ -21,6 +22,9 @@ import (
 
 // latestRelease is the commit of the release from which clusters upgrade node by node.
 const latestRelease = "5904cc6"
+
+// exitRefused is the exit code of a command that the state of the cluster forbids.
+const exitRefused = 7
 
 // rolling is a cluster under load whose members start whichever binary is installed.
 type rolling struct {
@@ -104,55 +108,67 @@ func TestRollingUpgrade(t *testing.T) {
 	for _, members := range []int{3, 5} {
 		t.Run(fmt.Sprint(members), func(t *testing.T) {
 			old, current := releasedBinary(t, latestRelease), compat.HawserBinary(t)
-			r := startRolling(t, old, members)
+			r := startRolling(t, old, members, "--accept-proxies")
+			proxy, err := r.StartProxy(t.Context())
+			check(t, err)
 			first, last := r.Members[0], r.Members[members-1]
 			r.replace(first, current)
 			r.lead(last)
+			r.expect(exitRefused, fmt.Sprintf("(%q) runs an older release", last.Name), "upgrade", "finish")
 			r.lead(first)
 			for _, m := range r.Members[1:] {
 				r.replace(m, current)
 			}
-			r.expect(0, "nothing to finish", "upgrade", "status")
-			r.expect(0, "already 7", "upgrade", "finish")
+			r.awaitOutput("runs an older release (upgrade or stop it)", "upgrade", "finish")
+			r.replace(proxy, current)
+			last.Kill()
+			r.expect(exitRefused, fmt.Sprintf("(%q) does not answer", last.Name), "upgrade", "finish")
+			r.replace(last, current)
+			awaitVersion(t, r.endpoints[0], placementpb.MinVersion)
+			r.awaitOutput("Run 'hawser upgrade finish'", "cluster", "status")
+
+			r.finish()
 			r.load.progress()
+			r.expect(0, "already 8", "upgrade", "finish")
+			for m, text := range map[*processes.Member]string{last: "newer release", proxy: "upgrade the proxy"} {
+				check(t, m.Terminate(t.Context()))
+				r.refuses(m, old, text)
+				r.replace(m, current)
+			}
 			r.load.verify(r.endpoints)
 		})
 	}
 }
 
-// Every member runs this release and leads for a while, so each has written what it writes. A cluster
-// that this release has founded can go back too.
+// Every member runs this release and leads for a while, so each has written what it writes.
 func TestRollback(t *testing.T) {
-	for _, founder := range []string{"earlier", "current"} {
-		t.Run(founder, func(t *testing.T) {
-			old, current := releasedBinary(t, latestRelease), compat.HawserBinary(t)
-			r := startRolling(t, map[string]string{"earlier": old, "current": current}[founder], 3)
-			// replaceAll kills one member, and stops the others.
-			replaceAll := func(binary string) {
-				for i, m := range slices.Backward(r.Members) {
-					if i == 1 {
-						m.Kill()
-					}
-					r.replace(m, binary)
-					r.lead(m)
-				}
-				for _, endpoint := range r.endpoints {
-					compareCounts(t, connect(t, "root", rootPassword, endpoint), "/app/")
-				}
+	old, current := releasedBinary(t, latestRelease), compat.HawserBinary(t)
+	r := startRolling(t, old, 3)
+	// replaceAll kills one member, and stops the others.
+	replaceAll := func(binary string) {
+		for i, m := range slices.Backward(r.Members) {
+			if i == 1 {
+				m.Kill()
 			}
-			replaceAll(current)
-			r.expect(0, "", "range", "split", "/app/data/2/2")
-			root := connect(t, "root", rootPassword, r.endpoints...)
-			must(t)(root.UserAdd(t.Context(), "added", "while upgraded"))
-			must(t)(root.UserGrantRole(t.Context(), "added", "app"))
-			must(t)(root.RoleGrantPermission(t.Context(), "app", "/granted", "", clientv3.PermissionType(clientv3.PermRead)))
-
-			replaceAll(old)
-			must(t)(connect(t, "added", "while upgraded", r.endpoints...).Get(t.Context(), "/granted"))
-			replaceAll(current)
-			r.load.verify(r.endpoints)
-		})
+			r.replace(m, binary)
+			r.lead(m)
+		}
+		for _, endpoint := range r.endpoints {
+			compareCounts(t, connect(t, "root", rootPassword, endpoint), "/app/")
+		}
 	}
+	replaceAll(current)
+	r.expect(0, "", "range", "split", "/app/data/2/2")
+	root := connect(t, "root", rootPassword, r.endpoints...)
+	must(t)(root.UserAdd(t.Context(), "added", "while upgraded"))
+	must(t)(root.UserGrantRole(t.Context(), "added", "app"))
+	must(t)(root.RoleGrantPermission(t.Context(), "app", "/granted", "", clientv3.PermissionType(clientv3.PermRead)))
+
+	replaceAll(old)
+	must(t)(connect(t, "added", "while upgraded", r.endpoints...).Get(t.Context(), "/granted"))
+	replaceAll(current)
+	r.finish()
+	r.load.verify(r.endpoints)
 }
 
 // compareCounts compares a member's count of a prefix with its keys.
