@@ -57,10 +57,14 @@ func (a *app) printUsage(resp *adminpb.UsageResponse) error {
 	cutOff := false
 	var add func(e *adminpb.UsageEntry, depth int)
 	add = func(e *adminpb.UsageEntry, depth int) {
-		entries = append(entries, fields(e, "prefix").with("depth", depth).and(e, "is_key", "keys", "bytes", "omitted_keys", "omitted_bytes", "next,omitempty"))
-		indent, name := strings.Repeat("  ", depth), adminpb.KeyText(e.GetPrefix())
-		if e.GetIsKey() {
+		entries = append(entries, fields(e, "prefix").with("depth", depth).and(e, "is_key", "keys", "bytes", "omitted_keys", "omitted_bytes", "next,omitempty", "truncated,omitempty"))
+		// A name is printed whole, because siblings may differ anywhere. The server bounds its length.
+		indent, name := strings.Repeat("  ", depth), strconv.Quote(string(e.GetPrefix()))
+		switch {
+		case e.GetIsKey():
 			name += " (key)"
+		case e.GetTruncated():
+			name += " (truncated)"
 		}
 		rows = append(rows, []string{strconv.FormatInt(e.GetKeys(), 10), sizeText(uint64(e.GetBytes())), indent + name})
 		for _, child := range e.GetChildren() {

@@ -34,6 +34,9 @@ func (statsAdmin) Usage(_ context.Context, r *adminpb.UsageRequest) (*adminpb.Us
 	switch string(r.Prefix) {
 	case "/lost/":
 		resp.MissingRanges = []uint64{4}
+	case "/long/":
+		long := strings.Repeat("x", 100)
+		resp.Root.Children = []*adminpb.UsageEntry{{Prefix: []byte(long + "middle" + long), Truncated: true}}
 	case "/pages/":
 		resp.From, resp.Root.Next = r.From, append(r.From, hostile...)
 	}
@@ -80,6 +83,7 @@ func TestUsageTopAndEvents(t *testing.T) {
 	}{
 		{"usage /a/ --depth 2", 0, []string{`1000001 50 MiB "/a/"`, `1 1024 KiB "/a/\xff\x1b[2J\n" (key)`, "1000000 49 MiB (not listed)", "cut off", `(b) does not answer`}},
 		{"usage -o json", 0, []string{`"omitted_keys": 1000000`, `"missing_ranges": []`}},
+		{"usage /long/", 0, []string{"xmiddlex", `x" (truncated)`}},
 		{"usage /lost/", exitNoAnswer, []string{"1000001", "exclude 1 unavailable ranges"}},
 		{"usage /pages/ --from /pages/b", 0, []string{`continue with --from "/pages/b\x1b[2J\n"`}},
 		{"usage /pages/ -o json", 0, []string{`"next": "G1sySgo="`}},

@@ -19,6 +19,7 @@ import (
 )
 
 const (
+	// maxPrefixBytes bounds the prefix of a request. The members truncate longer children to one byte more.
 	maxPrefixBytes = 1024
 	// maxEntries bounds the entries that are listed in key order, over all levels.
 	maxEntries = 3000
@@ -111,7 +112,7 @@ func (s *measurement) tree(t *background.Task, r *adminpb.UsageRequest) *adminpb
 		if depth > 0 {
 			prefixes := 0
 			for _, e := range level {
-				if !e.IsKey {
+				if hasLevels(e) {
 					prefixes++
 				}
 			}
@@ -120,7 +121,7 @@ func (s *measurement) tree(t *background.Task, r *adminpb.UsageRequest) *adminpb
 		request := make([]*adminpb.MeasureEntry, len(level))
 		for i, e := range level {
 			request[i] = &adminpb.MeasureEntry{Prefix: e.Prefix, IsKey: e.IsKey, LargeKeys: true}
-			if !e.IsKey && children > 0 {
+			if hasLevels(e) && children > 0 {
 				request[i].Children = uint32(children) + 1 // The last begins the next page.
 			}
 		}
@@ -169,14 +170,20 @@ func chooseChildren(e *adminpb.UsageEntry, first, large []*adminpb.UsageEntry, l
 	prefixes := slices.SortedFunc(maps.Keys(sizes), func(a, b string) int { return cmp.Or(cmp.Compare(sizes[b], sizes[a]), cmp.Compare(a, b)) })
 	for _, prefix := range prefixes[:min(len(prefixes), largeChildren, limit)] {
 		child, isKey := adminpb.Child(e.Prefix, []byte(prefix))
-		chosen = append(chosen, &adminpb.UsageEntry{Prefix: child, IsKey: isKey})
+		chosen = append(chosen, &adminpb.UsageEntry{Prefix: child, IsKey: isKey && len(child) <= maxPrefixBytes})
 	}
 	e.Children = distinct(chosen)
+	for _, c := range e.Children {
+		c.Truncated = len(c.Prefix) > maxPrefixBytes
+	}
 }
+
+// hasLevels reports whether the children of an entry can be listed.
+func hasLevels(e *adminpb.UsageEntry) bool { return !e.IsKey && !e.Truncated }
 
 // finish drops the children that did not exist at the revision, and accounts for the unlisted.
 func finish(e *adminpb.UsageEntry, depth uint32) {
-	if depth == 0 || e.IsKey {
+	if depth == 0 || !hasLevels(e) {
 		return
 	}
 	e.Children = slices.DeleteFunc(e.Children, func(c *adminpb.UsageEntry) bool { return c.IsKey && c.Keys == 0 })

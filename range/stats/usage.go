@@ -21,9 +21,9 @@ const (
 	edgeShare = 16
 	// largeChildren is how many children are named for their size.
 	largeChildren = 20
-	// maxChildBytes bounds the name of a child. Longer ones are not listed.
+	// maxChildBytes bounds the name of a child. Longer ones are truncated, as hawser.adminpb.UsageEntry says.
 	maxChildBytes = 1024
-	// maxSkips bounds the deleted or overlong children that one request steps over.
+	// maxSkips bounds the deleted keys that one request steps over.
 	maxSkips = 20_000
 )
 
@@ -133,18 +133,24 @@ func (u *measurement) scan(spans []rangepb.Span, visit func(key []byte, f mvcc.F
 	return err
 }
 
+// listedChild returns the child of prefix under which key is listed. Overlong names that begin alike are one child.
+func listedChild(prefix, key []byte) (child []byte, isKey bool) {
+	child, isKey = adminpb.Child(prefix, key)
+	if len(child) > maxChildBytes {
+		return child[:maxChildBytes+1], false
+	}
+	return child, isKey
+}
+
 // listChildren adds the first children of e in span to sum, with one seek for each. If it gives up early, it sets sum.Next.
 func (u *measurement) listChildren(e *adminpb.MeasureEntry, span rangepb.Span, sum *adminpb.UsageEntry) error {
 	if len(sum.Children) >= int(e.Children) || sum.Next != nil {
 		return nil
 	}
 	return u.sizes.data.SeekKeys(span.Start, span.End, func(key []byte, deleted bool) []byte {
-		child, isKey := adminpb.Child(e.Prefix, key)
-		if len(child) > maxChildBytes { // So is every child that begins like it.
-			child, isKey = child[:maxChildBytes+1], false
-		}
+		child, isKey := listedChild(e.Prefix, key)
 		switch n := len(sum.Children); {
-		case isKey && deleted || len(child) > maxChildBytes:
+		case isKey && deleted:
 			if u.skips--; u.skips < 0 {
 				sum.Next = bytes.Clone(child)
 				return nil
@@ -175,10 +181,10 @@ func (u *measurement) weighChildren(e *adminpb.MeasureEntry, span rangepb.Span, 
 		if i+1 < len(buckets) {
 			extent.End = buckets[i+1].start
 		}
-		child, isKey := adminpb.Child(e.Prefix, b.start)
+		child, isKey := listedChild(e.Prefix, b.start)
 		if isKey || !span.Covers(extent) || !bytes.HasPrefix(extent.End, child) {
 			mixed = append(mixed, part{span.Clip(extent), b.bytes})
-		} else if len(child) <= maxChildBytes {
+		} else {
 			weights[string(child)] += b.bytes
 		}
 	}
@@ -189,7 +195,7 @@ func (u *measurement) weighChildren(e *adminpb.MeasureEntry, span rangepb.Span, 
 		spans[i] = p.Span
 	}
 	return u.scan(spans, func(key []byte, f mvcc.Footprint) {
-		if child, isKey := adminpb.Child(e.Prefix, key); len(child) <= maxChildBytes && (!isKey || !f.Deleted) {
+		if child, isKey := listedChild(e.Prefix, key); !isKey || !f.Deleted {
 			weights[string(child)] += f.Bytes
 		}
 	})

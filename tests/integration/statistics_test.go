@@ -206,6 +206,40 @@ func TestUsageListsTheLargestOfSmallChildren(t *testing.T) {
 	}
 }
 
+func TestUsageListsOverlongNamesByTheirBeginning(t *testing.T) {
+	t.Parallel()
+	c := statisticsOf(t, testcluster.Start(t, testcluster.Options{}))
+	long := strings.Repeat("x", 14_000)
+	for _, key := range []string{"a", "b" + long + "/1", "b" + long + "/2", "b" + long + "y", "c" + long, "d" + long[:1019]} {
+		c.check(c.Put(t.Context(), "/ns/"+key, ""))
+	}
+	c.load(1, 300_000, func(int) string { return "/ns/z" + long })
+	list := func(r *adminpb.UsageRequest) (got []string, next []byte) {
+		r.Prefix, r.Depth = []byte("/ns/"), 3
+		root := c.usage(r).Root
+		for _, e := range root.Children {
+			got = append(got, fmt.Sprintf("%.5s %d bytes, %d keys, %d children, key %t, truncated %t", e.Prefix, len(e.Prefix), e.Keys, len(e.Children), e.IsKey, e.Truncated))
+		}
+		return got, root.Next
+	}
+	want := []string{
+		"/ns/a 5 bytes, 1 keys, 0 children, key true, truncated false",
+		"/ns/b 1025 bytes, 3 keys, 0 children, key false, truncated true",
+		"/ns/c 1025 bytes, 1 keys, 0 children, key false, truncated true",
+		"/ns/d 1024 bytes, 1 keys, 0 children, key true, truncated false",
+		"/ns/z 1025 bytes, 1 keys, 0 children, key false, truncated true",
+	}
+	if got, _ := list(&adminpb.UsageRequest{}); !slices.Equal(got, want) {
+		t.Errorf("listed %q, want %q", got, want)
+	}
+	// A page of one child also has the largest, and the next page begins at a truncated name.
+	first, next := list(&adminpb.UsageRequest{Limit: 1})
+	rest, _ := list(&adminpb.UsageRequest{From: next})
+	if !slices.Equal(first, []string{want[0], want[4]}) || !slices.Equal(rest, want[1:]) {
+		t.Errorf("the pages are %q and %q", first, rest)
+	}
+}
+
 func TestUsagePagesReachEveryChild(t *testing.T) {
 	t.Parallel()
 	c := statisticsOf(t, testcluster.Start(t, testcluster.Options{Splits: []string{"/ns/00500/b", "/ns/24000"}}))
