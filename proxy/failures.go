@@ -6,18 +6,21 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/followwire"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/guard"
 	"github.com/hawser-kv/hawser/proxy/inspect"
 )
 
-// This file tells `hawser top` and the console whose calls fail, and why.
+// This file tells `hawser top` and the console how many calls fail, whose they are, and why.
 
 // fixedErrors are those of ours whose text is always the same.
 var fixedErrors = []error{placementpb.ErrGRPCReadOnly, followwire.ErrFenced, errShortage, guard.ErrLeftTenant, guard.ErrDisconnected, errTenantBehind}
@@ -34,8 +37,46 @@ func reasonOf(err error) string {
 	return status.Code(err).String()
 }
 
-// sample offers a failed call to the sampler. req may be nil.
-func (l *refusalLog) sample(ctx context.Context, method string, req any, reason string) {
+// isKeyRequest reports whether a request is a read or a write.
+func isKeyRequest(req any) bool {
+	switch req.(type) {
+	case *pb.RangeRequest, *pb.TxnRequest, *pb.PutRequest, *pb.DeleteRangeRequest:
+		return true
+	}
+	return false
+}
+
+// countCall counts the latency and the outcome of a unary call, if it is a read or a write.
+func countCall(sampler *inspect.Sampler, req any, took time.Duration, err error) {
+	if !isKeyRequest(req) {
+		return
+	}
+	_, reads := req.(*pb.RangeRequest)
+	if txn, ok := req.(*pb.TxnRequest); ok {
+		reads = (&mvcc.Request{Txn: txn}).IsReadOnly()
+	}
+	sampler.Calls.Count(reads, took, status.Code(err))
+}
+
+// countFailure counts a failed call, unless an interceptor does that with its latency. A request that was never decoded is
+// nil, and is known only by its method or its path in the gateway.
+func countFailure(sampler *inspect.Sampler, method string, req any, code codes.Code) {
+	if isKeyRequest(req) || method == pb.KV_RangeStream_FullMethodName {
+		return
+	}
+	switch strings.ToLower(path.Base(method)) {
+	case "range":
+		sampler.Calls.Count(true, 0, code)
+	case "put", "deleterange", "txn":
+		sampler.Calls.Count(false, 0, code)
+	default:
+		sampler.Calls.CountOther(code)
+	}
+}
+
+// sample counts a failed call, and offers it to the sampler. req may be nil.
+func (l *refusalLog) sample(ctx context.Context, method string, req any, code codes.Code, reason string) {
+	countFailure(l.sampler, method, req, code)
 	ticket, ok := l.sampler.DrawCost(inspect.Failure, inspect.Cost{})
 	if !ok {
 		return
@@ -59,6 +100,14 @@ func (l *refusalLog) sampleWatcher(ctx context.Context, r *pb.WatchResponse) {
 		reason = message
 	}
 	if reason != "" && reason != rpctypes.ErrTooManyRequests.Error() {
-		l.sample(ctx, pb.Watch_Watch_FullMethodName, nil, reason)
+		l.sample(ctx, pb.Watch_Watch_FullMethodName, nil, codeOfReason(reason), reason)
 	}
+}
+
+// codeOfReason returns the code of the error of etcd's that has this text, or else Unknown.
+func codeOfReason(reason string) codes.Code {
+	if known, ok := errors.AsType[rpctypes.EtcdError](rpctypes.Error(errors.New(reason))); ok {
+		return known.Code()
+	}
+	return codes.Unknown
 }

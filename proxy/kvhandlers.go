@@ -9,7 +9,7 @@ import (
 )
 
 // kvHandlers registers services with a server that has a unary interceptor. It replaces the generated
-// handlers of Put, Txn and Range, which allocate for each call what can be bound once.
+// handlers of reads and writes, which allocate for each call what can be bound once, and report no oversized request.
 type kvHandlers struct {
 	grpc.ServiceRegistrar
 	refusals *refusalLog
@@ -27,6 +27,8 @@ func (r kvHandlers) RegisterService(desc *grpc.ServiceDesc, impl any) {
 			m.Handler = kvHandler(info, impl.(pb.KVServer).Txn, r.refusals)
 		case pb.KV_Range_FullMethodName:
 			m.Handler = kvHandler(info, impl.(pb.KVServer).Range, r.refusals)
+		case pb.KV_DeleteRange_FullMethodName:
+			m.Handler = kvHandler(info, impl.(pb.KVServer).DeleteRange, r.refusals)
 		}
 	}
 	r.ServiceRegistrar.RegisterService(&own, impl)
@@ -35,7 +37,7 @@ func (r kvHandlers) RegisterService(desc *grpc.ServiceDesc, impl any) {
 // kvHandler returns the handler of one method. Requests that carry values are received in turns.
 func kvHandler[Request, Response any](info *grpc.UnaryServerInfo, serve func(context.Context, *Request) (Response, error), refusals *refusalLog) grpc.MethodHandler {
 	handler := func(ctx context.Context, request any) (any, error) { return serve(ctx, request.(*Request)) }
-	inTurns := info.FullMethod != pb.KV_Range_FullMethodName
+	inTurns := info.FullMethod == pb.KV_Put_FullMethodName || info.FullMethod == pb.KV_Txn_FullMethodName
 	return func(_ any, ctx context.Context, decode func(any) error, interceptor grpc.UnaryServerInterceptor) (_ any, err error) {
 		growStack(0)
 		request := new(Request)

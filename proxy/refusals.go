@@ -120,7 +120,7 @@ func newRefusalLog(cfg *Config) *refusalLog {
 // it leaves the outcome unknown. req may be nil.
 func (l *refusalLog) failed(ctx context.Context, method string, req any, err error) {
 	if status.Code(err) != codes.Canceled {
-		l.sample(ctx, method, req, reasonOf(err))
+		l.sample(ctx, method, req, status.Code(err), reasonOf(err))
 	}
 	if r, ok := errors.AsType[*refusal](err); ok {
 		l.log(ctx, r, method, req)

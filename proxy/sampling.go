@@ -6,7 +6,6 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -213,19 +212,4 @@ func (s *leaseService) sampleCall(ctx context.Context, cost inspect.Cost) {
 		sampled := sampling{sampler: s.Inspector.Sampler, ctx: ctx, user: s.Guard.AuditCaller(ctx).User}
 		sampled.record(ticket, nil, false)
 	}
-}
-
-// countCall counts the latency and the outcome of a call, if it is one for keys.
-func countCall(sampler *inspect.Sampler, request any, took time.Duration, err error) {
-	var reads bool
-	switch r := request.(type) {
-	case *pb.RangeRequest:
-		reads = true
-	case *pb.TxnRequest:
-		reads = (&mvcc.Request{Txn: r}).IsReadOnly()
-	case *pb.PutRequest, *pb.DeleteRangeRequest:
-	default:
-		return
-	}
-	sampler.Calls.Count(reads, took, status.Code(err))
 }

@@ -36,8 +36,14 @@ func (c *calls) checkedStream(srv any, ss grpc.ServerStream, info *grpc.StreamSe
 	}
 	m.started.Inc()
 	start := time.Now()
-	if err := c.screen(s.ctx, info.FullMethod, nil, &c.streamVersions); err != nil {
+	done := func(err error) {
 		m.done(start, err)
+		if info.FullMethod == pb.KV_RangeStream_FullMethodName {
+			c.Inspector.Sampler.Calls.Count(true, time.Since(start), status.Code(err))
+		}
+	}
+	if err := c.screen(s.ctx, info.FullMethod, nil, &c.streamVersions); err != nil {
+		done(err)
 		c.refusals.failed(s.ctx, info.FullMethod, nil, err)
 		return err
 	}
@@ -45,10 +51,7 @@ func (c *calls) checkedStream(srv any, ss grpc.ServerStream, info *grpc.StreamSe
 	if err == nil {
 		err = c.Guard.GuardStream(s, info, func(ss grpc.ServerStream) error { return c.limitStream(srv, ss, info.FullMethod, handler) })
 	}
-	m.done(start, err)
-	if info.FullMethod == pb.KV_RangeStream_FullMethodName {
-		c.Inspector.Sampler.Calls.Count(true, time.Since(start), status.Code(err))
-	}
+	done(err)
 	if err != nil && (ss.Context().Err() == nil || !info.IsClientStream) { // A client ends a watch by ending its context.
 		c.refusals.failed(ss.Context(), info.FullMethod, nil, err)
 	}

@@ -23,14 +23,14 @@ const (
 )
 
 // callCounter counts calls. Its zero value is ready, and it is safe for concurrent use.
-type callCounter struct{ reads, writes counts }
+type callCounter struct{ reads, writes, others counts }
 
 type counts struct {
 	latencies [buckets]atomic.Uint32
 	errors    [codes.Unauthenticated + 1]atomic.Uint32
 }
 
-// Count takes a call that has ended. A successful one costs one atomic addition.
+// Count takes a read or a write that has ended. A successful one costs one atomic addition.
 func (c *callCounter) Count(read bool, took time.Duration, code codes.Code) {
 	of := &c.writes
 	if read {
@@ -38,11 +38,18 @@ func (c *callCounter) Count(read bool, took time.Duration, code codes.Code) {
 	}
 	bucket := int(bucketsPerDoubling * math.Log2(max(float64(took)/float64(unit), 1)))
 	of.latencies[min(bucket, buckets-1)].Add(1)
-	if int(code) >= len(of.errors) {
+	of.countError(code)
+}
+
+// CountOther takes the error of a call that is neither a read nor a write.
+func (c *callCounter) CountOther(code codes.Code) { c.others.countError(code) }
+
+func (c *counts) countError(code codes.Code) {
+	if int(code) >= len(c.errors) {
 		code = codes.Unknown
 	}
 	if code != codes.OK {
-		of.errors[code].Add(1)
+		c.errors[code].Add(1)
 	}
 }
 
@@ -55,10 +62,10 @@ func (c *callCounter) Take() *adminpb.Calls {
 }
 
 func (c *callCounter) read(value func(*atomic.Uint32) uint32) *adminpb.Calls {
-	return &adminpb.Calls{Reads: c.reads.read(value), Writes: c.writes.read(value)}
+	return &adminpb.Calls{Reads: c.reads.read(value), Writes: c.writes.read(value), Others: c.others.read(value)}
 }
 
-// read returns nil if there were no calls.
+// read returns nil if nothing was counted.
 func (c *counts) read(value func(*atomic.Uint32) uint32) *adminpb.CallStats {
 	s := &adminpb.CallStats{}
 	for i := range c.latencies {
@@ -66,13 +73,13 @@ func (c *counts) read(value func(*atomic.Uint32) uint32) *adminpb.CallStats {
 			s.Histogram = append(extend(s.Histogram, i), float32(n))
 		}
 	}
-	if s.Histogram == nil {
-		return nil
-	}
 	for code := range c.errors {
 		if n := value(&c.errors[code]); n > 0 {
 			addErrors(s, codes.Code(code).String(), float32(n))
 		}
+	}
+	if s.Histogram == nil && s.Errors == nil {
+		return nil
 	}
 	return s
 }
@@ -92,6 +99,7 @@ func addErrors(s *adminpb.CallStats, code string, n float32) {
 func addCallStats(sum, from *adminpb.Calls, scale float32) {
 	sum.Reads = add(sum.Reads, from.GetReads(), scale)
 	sum.Writes = add(sum.Writes, from.GetWrites(), scale)
+	sum.Others = add(sum.Others, from.GetOthers(), scale)
 }
 
 func add(sum, from *adminpb.CallStats, scale float32) *adminpb.CallStats {
@@ -111,7 +119,7 @@ func add(sum, from *adminpb.CallStats, scale float32) *adminpb.CallStats {
 
 // callSummary returns calls with their rates and percentiles in place of their histograms.
 func callSummary(calls *adminpb.Calls) *adminpb.Calls {
-	return &adminpb.Calls{Reads: summary(calls.GetReads()), Writes: summary(calls.GetWrites())}
+	return &adminpb.Calls{Reads: summary(calls.GetReads()), Writes: summary(calls.GetWrites()), Others: calls.GetOthers()}
 }
 
 func summary(s *adminpb.CallStats) *adminpb.CallStats {

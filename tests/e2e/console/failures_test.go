@@ -102,3 +102,37 @@ func TestTopNamesWhoFailsAndWhy(t *testing.T) {
 		}
 	}
 }
+
+func TestEachFailedCallIsCountedOnce(t *testing.T) {
+	n := testcluster.Start(t, testcluster.Options{Configure: func(c *config.Config) { c.MaxRequestBytes = 1024 }})
+	conn, ctx := n.Client().ActiveConnection(), t.Context()
+	kv, huge := pb.NewKVClient(conn), make([]byte, 1<<20)
+	web := visitor{t: t, url: "http://" + n.Inside().ClientAddr()}
+
+	// The errors of these calls do not matter here, only their number.
+	_, _ = kv.Put(ctx, &pb.PutRequest{})
+	_, _ = kv.Put(ctx, &pb.PutRequest{Key: huge})
+	_, _ = kv.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: huge})
+	web.request("POST", "/v3/kv/txn", strings.Repeat(" ", 8<<20))
+	_, _ = kv.Range(ctx, &pb.RangeRequest{Key: huge})
+	_, _ = pb.NewLeaseClient(conn).LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: 7})
+	_, _ = pb.NewAuthClient(conn).Authenticate(ctx, &pb.AuthenticateRequest{Name: "nobody"})
+	web.request("POST", "/ui/api/Authenticate", `{"name": "nobody"}`)
+
+	// The rates have one divisor, so each is given as a multiple of that of the single empty put.
+	const want = "reads map[ResourceExhausted:1], writes map[InvalidArgument:1 ResourceExhausted:3], others map[FailedPrecondition:2 NotFound:1]"
+	var got string
+	testcluster.Wait(t, func() string { return want + ", not " + got }, func() bool {
+		top, err := adminpb.NewAdminClient(conn).Top(ctx, &adminpb.TopRequest{WindowSeconds: 60})
+		must(t)(nil, err)
+		counts := func(s *adminpb.CallStats) map[string]int {
+			byCode := map[string]int{}
+			for code, rate := range s.GetErrors() {
+				byCode[code] = int(rate/top.Calls.Writes.Errors["InvalidArgument"] + 0.5)
+			}
+			return byCode
+		}
+		got = fmt.Sprintf("reads %v, writes %v, others %v", counts(top.Calls.Reads), counts(top.Calls.Writes), counts(top.Calls.Others))
+		return got == want
+	})
+}
