@@ -87,8 +87,10 @@ func (v *clusterView) status() *adminpb.ClusterStatusResponse {
 		Settings: v.settings(), Scrub: v.scrubStatus(), TenantMoves: v.moves, Tls: v.tls,
 		Rules: v.rules(), ZoneFailuresSurvived: v.zoneFailuresSurvived(),
 	}
-	if v.planner != nil {
+	if v.sized() {
 		resp.Bytes, resp.Imbalance = &v.planner.Bytes, new(imbalance(resp.Nodes))
+	}
+	if v.planner != nil {
 		resp.Bottleneck = bottleneckOf(v.planner.Bottleneck)
 	}
 	if v.quorum && v.memberJobs != nil && v.planner != nil {
@@ -124,9 +126,14 @@ func (v *clusterView) status() *adminpb.ClusterStatusResponse {
 		}
 	case resp.Jobs == nil:
 		resp.Unknown = []string{"The sequencer did not report sizes or jobs in time."}
+	case !v.sized():
+		resp.Unknown = []string{"Sizes and balance are unknown until every range has been reported to the sequencer."}
 	}
 	return resp
 }
+
+// sized reports whether the planner's sums cover all ranges. Those of a new sequencer do not at first.
+func (v *clusterView) sized() bool { return v.planner != nil && v.planner.UnsizedRanges == 0 }
 
 // settings returns the sequencer's settings, or else the last that this server has seen.
 func (v *clusterView) settings() *adminpb.ClusterSettings {
@@ -182,8 +189,10 @@ func (v *clusterView) nodeStatuses() (nodes []*adminpb.NodeStatus) {
 			n.Alive, n.Leaders, n.DiskUsed, n.DiskFree = true, new(uint64(len(load.Leads))), &load.DiskUsed, &load.DiskFree
 			n.ClockSkewMs = load.ClockSkewMs
 		}
-		if store := v.store(m.NodeId); store != nil {
-			n.Bytes, n.WritesPerSecond, n.UnfitReason = &store.Bytes, &store.WritesPerSecond, store.UnfitReason
+		store := v.store(m.NodeId)
+		n.UnfitReason = store.GetUnfitReason()
+		if store != nil && v.sized() {
+			n.Bytes, n.WritesPerSecond = &store.Bytes, &store.WritesPerSecond
 		}
 		if u := v.loads[m.NodeId].GetUtilization(); u != nil {
 			peak := load.PeakOf(u)
