@@ -86,6 +86,7 @@ func NewConsole(cfg ConsoleConfig) http.Handler {
 	handle(mux, cfg, pb.Auth_Authenticate_FullMethodName, loginTimeout, cfg.SignIn, encodeMessage)
 	handle(mux, cfg, "/hawser.console/SignOut", consoleCallTimeout, cfg.SignOut, encodeMessage)
 	handle(mux, cfg, audit.ConsoleOverview, consoleCallTimeout, cfg.Admin.Overview, (*ConsoleOverview).encode)
+	handle(mux, cfg, adminpb.Admin_DescribeRange_FullMethodName, consoleCallTimeout, cfg.Admin.DescribeRange, encodeMessage)
 	handle(mux, cfg, adminpb.Admin_Top_FullMethodName, consoleCallTimeout, cfg.Admin.Top, encodeMessage)
 	handle(mux, cfg, adminpb.Admin_HeatMap_FullMethodName, consoleCallTimeout, cfg.Admin.HeatMap, encodeMessage)
 	handle(mux, cfg, adminpb.Admin_Usage_FullMethodName, 2*consoleCallTimeout, cfg.Admin.Usage, encodeMessage)

@@ -24,7 +24,7 @@ func TestStatusOfATroubledClusterHidesKeys(t *testing.T) {
 		}
 	}
 	v.hideKeys()
-	if st := v.status(); strings.Contains(st.String()+v.rangeMap(1).String(), "secret") || len(st.Problems) != len(whole.Problems) {
+	if st := v.status(); strings.Contains(st.String()+v.rangeMap(&adminpb.RangeMapRequest{}).String(), "secret") || len(st.Problems) != len(whole.Problems) {
 		t.Errorf("an operator sees %v", st)
 	}
 }

@@ -19,11 +19,11 @@ type ConsoleOverview struct {
 // Overview answers three calls for the console from one survey, because the sequencer visits every range for each of
 // them while writes wait.
 func (s *statusService) Overview(ctx context.Context, r *adminpb.RangeMapRequest) (*ConsoleOverview, error) {
-	v, columns, err := s.surveyForMap(ctx, r)
+	v, ranges, err := s.surveyForMap(ctx, r)
 	if err != nil {
 		return nil, err
 	}
-	o := &ConsoleOverview{Status: v.status(), Ranges: v.rangeMap(columns)}
+	o := &ConsoleOverview{Status: v.status(), Ranges: ranges}
 	if o.Status.Jobs != nil {
 		o.Jobs = jobList(v.memberJobs, v.planner)
 	}

@@ -3,12 +3,14 @@ package admin
 import (
 	"cmp"
 	"context"
+	"slices"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
 const (
@@ -19,84 +21,119 @@ const (
 
 // RangeMap summarizes which nodes hold which ranges. Like ClusterStatus, it needs no quorum.
 func (s *statusService) RangeMap(ctx context.Context, r *adminpb.RangeMapRequest) (*adminpb.RangeMapResponse, error) {
-	v, columns, err := s.surveyForMap(ctx, r)
-	if err != nil {
-		return nil, err
-	}
-	return v.rangeMap(columns), nil
+	_, m, err := s.surveyForMap(ctx, r)
+	return m, err
 }
 
-// surveyForMap checks the caller and the request, and collects what a map is drawn from.
-func (s *statusService) surveyForMap(ctx context.Context, r *adminpb.RangeMapRequest) (v *clusterView, maxColumns int, err error) {
+// surveyForMap checks the caller and the request, and returns the map with the view that it was drawn from.
+func (s *statusService) surveyForMap(ctx context.Context, r *adminpb.RangeMapRequest) (*clusterView, *adminpb.RangeMapResponse, error) {
 	hideKeys, err := checkViewer(ctx, s.access)
 	if err != nil {
-		return nil, 0, err
+		return nil, nil, err
 	}
 	if r.MaxColumns > maxMapColumns {
-		return nil, 0, status.Errorf(codes.InvalidArgument, "hawser: max_columns is %d; use at most %d", r.MaxColumns, maxMapColumns)
+		return nil, nil, status.Errorf(codes.InvalidArgument, "hawser: max_columns is %d; use at most %d", r.MaxColumns, maxMapColumns)
 	}
-	v, err = s.surveyor.survey(ctx, true)
+	v, err := s.surveyor.survey(ctx, true)
 	if err != nil {
-		return nil, 0, err
+		return nil, nil, err
 	}
 	if hideKeys {
 		v.hideKeys()
 	}
-	return v, cmp.Or(int(r.MaxColumns), defaultMapColumns), nil
+	return v, v.rangeMap(r), nil
 }
 
-func (v *clusterView) rangeMap(maxColumns int) *adminpb.RangeMapResponse {
-	resp := &adminpb.RangeMapResponse{}
-	rows := make(map[uint64]int)
+// rangeMap groups the ranges that r asks for into columns.
+func (v *clusterView) rangeMap(r *adminpb.RangeMapRequest) *adminpb.RangeMapResponse {
+	total := uint32(len(v.ranges))
+	limit := min(cmp.Or(r.Limit, total), total)
+	resp := &adminpb.RangeMapResponse{Offset: min(r.Offset, total-limit)}
+	shown := v.ranges[resp.Offset:][:limit]
+	m := &mapper{
+		rows: make(map[uint64]int), figures: make(map[uint64]*placementpb.RangeStats, len(v.planner.GetRanges())),
+		leaders: rangeLeaders(v.loads), ruleOf: v.ruleOf,
+	}
 	for row, n := range v.nodes.GetNodes() {
-		resp.NodeIds, rows[n.NodeId] = append(resp.NodeIds, n.NodeId), row
+		resp.NodeIds = append(resp.NodeIds, n.NodeId)
+		m.rows[n.NodeId] = row
 	}
-	figures := make(map[uint64]*placementpb.RangeStats, len(v.planner.GetRanges()))
 	for _, f := range v.planner.GetRanges() {
-		figures[f.RangeId] = f
+		m.figures[f.RangeId] = f
 	}
-	leaders := rangeLeaders(v.loads)
-	columnOf := make(map[uint64]*adminpb.RangeMapColumn, len(v.ranges))
-	columns := min(maxColumns, len(v.ranges))
+	columnOf := make(map[uint64]*adminpb.RangeMapColumn, len(shown))
+	columns := min(cmp.Or(int(r.MaxColumns), defaultMapColumns), len(shown))
 	for i := range columns {
-		ranges := v.ranges[i*len(v.ranges)/columns : (i+1)*len(v.ranges)/columns]
-		first := ranges[0]
-		c := &adminpb.RangeMapColumn{
-			Start: first.Start[:min(len(first.Start), maxMapKeyBytes)], FirstRangeId: first.RangeId, Ranges: uint32(len(ranges)),
-			Voters: make([]uint32, len(rows)), Learners: make([]uint32, len(rows)), Leaders: make([]uint32, len(rows)),
-		}
-		var bytes uint64
-		var writes float32
+		ranges := shown[i*len(shown)/columns : (i+1)*len(shown)/columns]
+		c := m.column(ranges)
 		for _, d := range ranges {
 			columnOf[d.RangeId] = c
-			bytes, writes = bytes+figures[d.RangeId].GetBytes(), writes+figures[d.RangeId].GetWritesPerSecond()
-			for _, replica := range d.Replicas {
-				row, member := rows[replica.NodeId]
-				switch {
-				case !member:
-				case replica.Learner:
-					c.Learners[row]++
-				case leaders[d.RangeId] == replica.NodeId:
-					c.Leaders[row]++
-					c.Voters[row]++
-				default:
-					c.Voters[row]++
-				}
-			}
-		}
-		if v.planner != nil {
-			c.Bytes, c.WritesPerSecond = &bytes, &writes
 		}
 		resp.Columns = append(resp.Columns, c)
+		resp.End = mapKey(ranges[len(ranges)-1].End)
 	}
-	r := v.replication()
-	for _, id := range r.unavailable {
-		columnOf[id].Unavailable++
+	replication := v.replication()
+	for _, id := range replication.unavailable {
+		if c := columnOf[id]; c != nil {
+			c.Unavailable++
+		}
 	}
-	for _, id := range r.underReplicated {
-		columnOf[id].UnderReplicated++
+	for _, id := range replication.underReplicated {
+		if c := columnOf[id]; c != nil {
+			c.UnderReplicated++
+		}
 	}
 	return resp
+}
+
+func mapKey(key []byte) []byte { return key[:min(len(key), maxMapKeyBytes)] }
+
+// mapper has what the columns of a map are made from.
+type mapper struct {
+	// rows has each member's place in a column's lists.
+	rows map[uint64]int
+	// figures and leaders are by range.
+	figures map[uint64]*placementpb.RangeStats
+	leaders map[uint64]uint64
+	ruleOf  func(*rangepb.RangeDescriptor) *placementpb.Rule
+}
+
+// column sums up consecutive ranges. It has no figures unless all of them have.
+func (m *mapper) column(ranges []*rangepb.RangeDescriptor) *adminpb.RangeMapColumn {
+	c := &adminpb.RangeMapColumn{
+		Start: mapKey(ranges[0].Start), FirstRangeId: ranges[0].RangeId, Ranges: uint32(len(ranges)),
+		Voters: make([]uint32, len(m.rows)), Learners: make([]uint32, len(m.rows)), Leaders: make([]uint32, len(m.rows)),
+	}
+	var bytes uint64
+	var reads, writes float32
+	known := true
+	for _, d := range ranges {
+		f := m.figures[d.RangeId]
+		known = known && f != nil
+		bytes += f.GetBytes()
+		reads += f.GetReadsPerSecond()
+		writes += f.GetWritesPerSecond()
+		if rule := m.ruleOf(d).Name; !slices.Contains(c.Rules, rule) {
+			c.Rules = append(c.Rules, rule)
+		}
+		for _, replica := range d.Replicas {
+			row, member := m.rows[replica.NodeId]
+			switch {
+			case !member:
+			case replica.Learner:
+				c.Learners[row]++
+			case m.leaders[d.RangeId] == replica.NodeId:
+				c.Leaders[row]++
+				c.Voters[row]++
+			default:
+				c.Voters[row]++
+			}
+		}
+	}
+	if known {
+		c.Bytes, c.ReadsPerSecond, c.WritesPerSecond = &bytes, &reads, &writes
+	}
+	return c
 }
 
 // rangeLeaders returns the leading node of each range that has one. Of two claims, the one with

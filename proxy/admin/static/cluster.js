@@ -1,7 +1,7 @@
 // The summary, the problems, the nodes and the jobs.
 
-import { $, bar, el, keyed, notice, show, table } from './dom.js';
-import { byName, count, elapsed, errorRate, eventTime, hexID, milliseconds, plain, plural, rate, size } from './text.js';
+import { $, bar, el, keyed, labelList, notice, show, table } from './dom.js';
+import { allErrorRate, byName, count, elapsed, eventTime, hexID, milliseconds, plain, plural, rate, size } from './text.js';
 
 const tile = (id, title, figure, note, tone = '') =>
   Object.assign(el('div', `tile ${tone}`, el('span', 'muted', title), el('strong', '', figure), el('span', 'muted', note)), { id });
@@ -11,7 +11,7 @@ export function showStatus(status, { top, events } = {}) {
   show($('#identity'), `cluster ${hexID(status.clusterId)}`);
   document.title = `Hawser: ${status.health}`;
   notice('#summary', status.unknown.join(' '));
-  showSummary(status);
+  showSummary(status, top?.servers.filter((s) => s.proxy) ?? []);
   showProblems([...status.problems, ...(status.warnings ?? [])]);
   showNodes(status, top?.servers ?? [], events?.down ?? []);
   show($('#moves'), ...(status.tenantMoves ?? []).slice(0, maxJobs).map(tenantMove));
@@ -44,13 +44,19 @@ function nodesTile({ nodes }) {
     down || unfit ? 'bad' : behind ? 'warn' : '');
 }
 
-function survivesTile({ failuresSurvived, failuresWanted, metaFailuresSurvived, rangeFailuresSurvived }) {
+function proxiesTile(proxies) {
+  const silent = proxies.filter((p) => p.error).length;
+  return tile('proxies', 'Proxies', `${proxies.length - silent} of ${proxies.length} up`, silent ? `${silent} not answering` : 'all answering', silent ? 'warn' : '');
+}
+
+function survivesTile({ failuresSurvived, failuresWanted, metaFailuresSurvived, rangeFailuresSurvived, zoneFailuresSurvived }) {
   const tooFew = failuresSurvived < failuresWanted;
-  const note = `meta group ${metaFailuresSurvived}, ranges ${rangeFailuresSurvived}`;
+  const zones = zoneFailuresSurvived === undefined ? '' : `; ${plural(zoneFailuresSurvived, 'zone')}`;
+  const note = `meta group ${metaFailuresSurvived}, ranges ${rangeFailuresSurvived}${zones}`;
   return tile('survives', 'Survives', plural(failuresSurvived, 'failure'), tooFew ? `${note}; should be ${failuresWanted}` : note, tooFew ? 'warn' : '');
 }
 
-function showSummary(status) {
+function showSummary(status, proxies) {
   const unavailable = Number(status.unavailableRanges);
   const weak = Number(status.underReplicatedRanges);
   const health = status.quorum ? status.health[0].toUpperCase() + status.health.slice(1) : withoutSequencer(status);
@@ -60,9 +66,10 @@ function showSummary(status) {
     tile('health', 'Health', health, status.problems.length ? plural(status.problems.length, 'problem') : 'no problems', tone),
     survivesTile(status),
     nodesTile(status),
+    proxies.length > 0 && proxiesTile(proxies),
     tile('range-count', 'Ranges', count(status.ranges), replication.filter(Boolean).join(', ') || 'fully replicated',
       unavailable ? 'bad' : weak ? 'warn' : ''),
-    tile('data', 'Data', size(status.bytes), 'one copy, with history'),
+    tile('data', 'Data', status.bytes === undefined ? 'Unknown' : size(status.bytes), 'one copy, with history'),
     ...(status.bottleneck ? [bottleneckTile(status)] : []),
     ...(status.backup ? [backupTile(status)] : []),
     ...(status.follow ? [followTile(status)] : []));
@@ -122,12 +129,13 @@ function showNodes(status, servers, down) {
   const proxies = servers.filter((s) => s.proxy).sort(byName).map((s) => ({ ...s, nodeId: s.id, role: 'proxy', alive: !s.error }));
   const calls = new Map(servers.map((s) => [s.id, s.calls]));
   const callRate = (c) => (c.reads?.perSecond ?? 0) + (c.writes?.perSecond ?? 0);
-  const errors = (c) => el('span', errorRate(c.reads, c.writes) ? 'bad' : '', rate(errorRate(c.reads, c.writes)));
+  const errors = (c) => el('span', allErrorRate(c) ? 'bad' : '', rate(allErrorRate(c)));
   const ofCalls = (cell) => (n) => (calls.get(n.nodeId) ? cell(calls.get(n.nodeId)) : count(null));
   const name = (n) => {
     const drain = n.draining && (Number(n.replicas) ? 'draining' : 'drained');
-    const tags = [n.nodeId === status.sequencerNodeId && 'sequencer', n.role !== 'voter' && n.role, drain, n.zone, n.proxy && hexID(n.id)];
-    const cell = el('span', '', el('strong', '', n.name || hexID(n.nodeId)), ...tags.filter(Boolean).map((t) => el('span', 'tag', t)));
+    const tags = [n.nodeId === status.sequencerNodeId && 'sequencer', n.role !== 'voter' && n.role, drain, n.proxy && hexID(n.id)];
+    const cell = el('div', '', el('strong', '', n.name || hexID(n.nodeId)), ...tags.filter(Boolean).map((t) => el('span', 'tag', t)),
+      labelList(n.labels ?? []));
     cell.title = `Node ${hexID(n.nodeId)}`;
     return cell;
   };
@@ -155,7 +163,7 @@ function showNodes(status, servers, down) {
     ['Leaders', (n) => count(n.leaders), 'number'],
     ['Writes/s', (n) => rate(n.alive ? n.writesPerSecond : null), 'number'],
     ['Load', (n) => (n.loadResource ? `${n.loadPercent}% ${n.loadResource}` : count(null)), 'number'],
-    ['Data', (n) => size(n.bytes), 'number'],
+    ['Data', (n) => el('div', '', size(n.bytes), Number(n.incomingBytes) > 0 && el('p', 'muted', `+${size(n.incomingBytes)} incoming`)), 'number'],
     ['Disk used', (n) => size(n.diskUsed), 'number'],
     ['Free', (n) => size(n.diskFree), 'number'],
     ['', disk],
@@ -164,16 +172,14 @@ function showNodes(status, servers, down) {
 
 const maxJobs = 50;
 
-// The most work that each job has had left since the page was opened. The server knows no total.
-let mostRemaining = new Map();
-
 // showJobs lists the jobs below the tenants' moves, which showStatus has listed.
 export function showJobs({ jobs, plannerJobs, nodes }) {
   const name = (id) => nodes[id] || hexID(id);
-  mostRemaining = new Map(plannerJobs.map((j) => [j.id, Math.max(Number(j.remainingRanges), mostRemaining.get(j.id) ?? 0)]));
   const all = [
-    ...jobs.map((j) => job(`${j.kind} ${name(j.nodeId)}`, j.state, j.groupsDone, j.groupsTotal,
-      `${count(j.groupsDone)} of ${plural(j.groupsTotal, 'group')}`)),
+    ...jobs.map((j) => job({
+      title: `${j.kind} ${name(j.nodeId)}`, tag: j.state, done: j.groupsDone, total: j.groupsTotal,
+      progress: `${count(j.groupsDone)} of ${plural(j.groupsTotal, 'group')}`,
+    })),
     ...plannerJobs.slice(0, maxJobs).map((j) => plannerJob(j, name)),
   ];
   notice('#jobs', plannerJobs.length > maxJobs ? `${plural(plannerJobs.length - maxJobs, 'job')} not listed; see hawser job list.` : '');
@@ -186,14 +192,13 @@ export function showUnknownJobs(status) {
   show($('#jobs .body'));
 }
 
-// tenantMove has a bar only while the size of what is being loaded is known.
 function tenantMove({ tenant, status }) {
   const { load, promotion, endpoints, error } = status;
   const comparing = promotion?.step === 'STEP_COMPARING' && `${plural(promotion.comparedKeys, 'key')} compared`;
-  const element = job(`move into tenant ${tenant}`, phaseOf(status).toLowerCase(), load?.doneBytes ?? 0, load?.totalBytes ?? 0,
-    [`From ${endpoints.join(', ')}`, progressOf(status), comparing].filter(Boolean).join(' · '), error);
-  element.querySelector('progress').hidden = !Number(load?.totalBytes);
-  return element;
+  return job({
+    title: `move into tenant ${tenant}`, tag: phaseOf(status).toLowerCase(), done: load?.doneBytes, total: load?.totalBytes,
+    progress: [`From ${endpoints.join(', ')}`, progressOf(status), comparing].filter(Boolean).join(' · '), blocked: error,
+  });
 }
 
 function plannerJob(j, name) {
@@ -203,19 +208,19 @@ function plannerJob(j, name) {
     j.nodeId !== '0' && name(j.nodeId),
     j.targetNodeId !== '0' && `→ ${name(j.targetNodeId)}`,
   ].filter(Boolean).join(' ');
-  if (j.kind === 'move') {
-    const copying = j.remainingBytes !== '0';
-    return job(title, j.reason, copying ? 1 : 2, 3,
-      copying ? `Step 1 of 2: copying ${size(j.remainingBytes)}` : 'Step 2 of 2: switching replicas', j.blocked);
-  }
-  const total = mostRemaining.get(j.id);
-  return job(title, j.reason, total - Number(j.remainingRanges), total,
-    `${plural(j.remainingRanges, 'range')} and ${size(j.remainingBytes)} left`, j.blocked);
+  const remaining = Number(j.remainingBytes);
+  const total = Number(j.totalBytes);
+  const left = `${size(remaining)}${total >= remaining && total > 0 ? ` of ${size(total)}` : ''} left`;
+  const step = remaining ? `Step 1 of 2: copying, ${left}` : 'Step 2 of 2: switching replicas';
+  return job({
+    title, tag: j.reason, reason: j.detail, done: Math.max(total - remaining, 0), total, blocked: j.blocked,
+    progress: j.kind === 'move' ? step : `${plural(j.remainingRanges, 'range')} and ${left}`,
+  });
 }
 
-function job(title, tag, done, total, detail, blocked) {
-  const progress = Object.assign(el('progress'), { max: Math.max(Number(total), 1), value: Number(done) });
-  progress.setAttribute('aria-label', 'Progress');
-  return keyed(title, el('div', 'job', el('strong', '', title), tag && el('span', 'tag', tag), progress,
-    el('p', 'muted', detail), blocked && el('p', 'warn', `Blocked: ${blocked}`)));
+// job has a bar only if its total is known.
+function job({ title, tag, reason, done, total, progress, blocked }) {
+  const meter = Number(total) > 0 && Object.assign(el('progress'), { max: Number(total), value: Number(done), ariaLabel: 'Progress' });
+  return keyed(title, el('div', 'job', el('strong', '', title), tag && el('span', 'tag', tag), reason && el('p', 'reason', reason), meter,
+    el('p', 'muted', progress), blocked && el('p', 'warn', `Blocked: ${blocked}`)));
 }

@@ -20,18 +20,23 @@ export function el(tag, className, ...children) {
 export const keyed = (key, element) => Object.assign(element, { key });
 
 // show gives an element new content. It changes only what differs, which keeps the focus and the selection.
-export const show = (parent, ...children) => patchChildren(parent, el('div', '', ...children));
+export function show(parent, ...children) {
+  const focused = document.activeElement;
+  patchChildren(parent, el('div', '', ...children));
+  // A row that has moved has lost the focus.
+  if (focused !== document.activeElement && focused?.isConnected) focused.focus({ preventScroll: true });
+}
 
 function patchChildren(parent, fresh) {
   const identity = (node) => `${node.nodeName} ${node.key ?? node.id}`;
   const old = Map.groupBy(parent.childNodes, identity);
   const wanted = [...fresh.childNodes].map((node) => patch(old.get(identity(node))?.shift(), node));
   for (const unused of [...old.values()].flat()) unused.remove();
-  // A node that moves loses the focus and the selection, so the others move around it.
-  const inUse = (node) => [document.activeElement, getSelection().anchorNode, getSelection().focusNode].some((n) => node.contains(n));
+  // A node that moves loses the selection, so the others move around it.
+  const selected = (node) => [getSelection().anchorNode, getSelection().focusNode].some((n) => node.contains(n));
   let next = parent.firstChild;
   for (const node of wanted) {
-    const stays = node === next || (inUse(node) && next?.compareDocumentPosition(node) & Node.DOCUMENT_POSITION_FOLLOWING);
+    const stays = node === next || (selected(node) && next?.compareDocumentPosition(node) & Node.DOCUMENT_POSITION_FOLLOWING);
     if (stays) next = node.nextSibling;
     else parent.insertBefore(node, next);
   }
@@ -64,6 +69,10 @@ export function table(columns, rows, key, rowClass = () => '') {
     el('tbody', '', ...rows.map((row) => keyed(key(row), el('tr', rowClass(row), ...columns.map(([, cell, kind]) => el('td', kind, cell(row))))))));
 }
 
+// labelList shows the labels of a node or a rule, after a word if there is one. Without labels there is no list.
+export const labelList = (labels, word) =>
+  labels.length > 0 && el('p', 'labels', word && el('span', 'muted', word), ...labels.map((text) => el('span', 'label', text)));
+
 export function bar(fraction, className = '') {
   const fill = el('div');
   fill.style.width = `${(100 * (fraction || 0)).toFixed(1)}%`;
@@ -95,13 +104,22 @@ export function label(context, text, x, y, width, fill = color('muted')) {
   context.fillText(shown.replace(rightToLeft, '$1\u200e'), x, y, width);
 }
 
-// explain shows below a section's canvas what describe(x, y) says about the point under the
-// pointer, and otherwise the summary.
+// pointers has where the pointer is on each canvas that it is over.
+const pointers = new WeakMap();
+
+// explain shows below a section's canvas what describe(x, y) says about the point under the pointer, and otherwise the
+// summary. It is called for each drawing, so that the line also follows the data under a pointer that rests.
 export function explain(section, summary, describe) {
   const canvas = $(`${section} canvas`);
   const detail = $(`${section} .detail`);
-  canvas.setAttribute('aria-label', summary);
-  canvas.onpointermove = (e) => show(detail, describe(e.offsetX, e.offsetY) || summary);
-  canvas.onpointerleave = () => show(detail, summary);
-  if (!canvas.matches(':hover') || !detail.textContent) show(detail, summary);
+  const point = (at) => {
+    pointers.set(canvas, at);
+    show(detail, (at && describe(...at)) || summary);
+  };
+  canvas.onpointermove = (e) => point([e.offsetX, e.offsetY]);
+  canvas.onpointerleave = () => point(undefined);
+  point(pointers.get(canvas));
 }
+
+// forgetPointer makes explain show the summary until the pointer moves again.
+export const forgetPointer = (section) => pointers.delete($(`${section} canvas`));

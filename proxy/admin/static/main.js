@@ -5,10 +5,15 @@ import { CallError, call, noAnswer, signIn, signOut, signedIn } from './api.js';
 import { showJobs, showStatus, showUnknownHealth, showUnknownJobs } from './cluster.js';
 import { $, notice } from './dom.js';
 import { loadEvents, showEvents } from './events.js';
-import { mapColumns, showRangeMap } from './rangemap.js';
+import { loadExplanation, mapRequest, onRangeNavigation, showExplanation, showRanges } from './ranges.js';
+import { showRules } from './rules.js';
 import { clock, plain } from './text.js';
 import { heatRows, showHeatMap, showTop } from './traffic.js';
 import { loadUsage, onUsageNavigation, showUsage } from './usage.js';
+
+// cleared is set once the page has dropped its data, and only waits to be loaded again.
+let cleared = false;
+const showsData = () => !cleared && $('#login').hidden;
 
 // A Panel fills some sections of the page from one call. The first shows its errors. patience is a second more than the
 // server gives the call: by then the panel says that it has no answer, although it still waits for one.
@@ -24,14 +29,13 @@ class Panel {
   async refresh() {
     const turn = ++this.turn;
     clearTimeout(this.timer);
-    if (document.hidden || !$('#login').hidden) return;
+    if (document.hidden || !showsData()) return;
     this.timer = setTimeout(() => this.settle(null, new CallError(noAnswer, 0)), this.patience * 1000);
     const [data, error] = await this.load().then((data) => [data], (error) => [null, error]);
-    if (turn !== this.turn || !$('#login').hidden) return;
+    if (turn !== this.turn || !showsData()) return;
     clearTimeout(this.timer);
     if (error?.needsLogin) {
-      // An operator sees no keys, and so lacks these two panels.
-      if (error.status === 403 && [usage, heat].includes(this)) $(this.sections[0]).hidden = true;
+      if (error.status === 403 && [usage, heat].includes(this)) this.withdraw();
       else askForLogin(error);
       return;
     }
@@ -39,8 +43,16 @@ class Panel {
     this.settle(data, error);
   }
 
+  // withdraw hides a panel that has keys from an operator. If the user has just lost the root role, other panels have keys too.
+  withdraw() {
+    $(this.sections[0]).hidden = true;
+    if (!this.data) return;
+    clearPage();
+    location.reload();
+  }
+
   settle(data, error) {
-    if (!$('#login').hidden) return;
+    if (!showsData()) return;
     $('main').hidden = false;
     this.error = error;
     if (error) {
@@ -63,12 +75,12 @@ class Panel {
   }
 
   redraw() {
-    if (this.current) this.show(this.current);
+    if (this.current && showsData()) this.show(this.current);
   }
 }
 
 async function loadOverview() {
-  return { ...await call('Overview', { maxColumns: mapColumns() }), time: new Date() };
+  return { ...await call('Overview', mapRequest()), time: new Date() };
 }
 
 // The chart library runs after this module, so that it does not delay the first calls.
@@ -86,11 +98,13 @@ const overview = new Panel(['#summary', '#ranges', '#jobs'], 2, loadOverview, ({
   showCluster();
   if (jobs) showJobs(jobs);
   else showUnknownJobs(status);
-  showRangeMap(ranges, status);
+  showRules(status);
+  showRanges(ranges, status);
 }, () => {
   $('main').classList.add('offline');
   showUnknownHealth();
 });
+const explanation = new Panel(['#range'], 5, loadExplanation, showExplanation);
 const heat = new Panel(['#heat'], 5, loadHeatMap, showHeatMap);
 const top = new Panel(['#top'], 2, () => call('Top', { limit: 8, order: 'ORDER_WORK' }), (data) => {
   showTop(data);
@@ -108,18 +122,27 @@ function showCluster() {
 }
 
 function refreshAll() {
+  if (cleared) return;
   document.title = 'Hawser'; // A hidden page loads nothing, so it must claim no health.
   $('#sign-out').hidden = !signedIn();
-  for (const panel of [overview, usage, heat, top, events]) panel.refresh();
+  for (const panel of [overview, usage, heat, top, events, explanation]) panel.refresh();
 }
 
-// askForLogin ends the session. A page that has shown anything loads itself again, which leaves nothing of that behind.
+// clearPage removes all data from the document. A reload alone would leave it there for as long as the server hangs.
+function clearPage() {
+  cleared = true;
+  document.title = 'Hawser';
+  for (const selector of ['main', '#identity', '#updated']) $(selector).replaceChildren();
+}
+
+// askForLogin ends the session. A page that has shown anything is cleared, and loads itself again.
 function askForLogin(error) {
   const reason = error.status === 403 ? 'This user lacks the root role, and is no operator.' : 'The session has ended. Sign in again.';
   const shown = !$('main').hidden;
   showLogin(error.status === 403 || signedIn() ? reason : '');
   signOut();
   if (!shown) return;
+  clearPage();
   document.body.hidden = true;
   sessionStorage.setItem('ended', $('#login-error').textContent);
   location.reload();
@@ -150,6 +173,7 @@ $('#login').addEventListener('submit', async (event) => {
 $('#sign-out').addEventListener('click', async () => {
   const ending = call('SignOut');
   signOut();
+  clearPage();
   $('#login').inert = true;
   showLogin('');
   await ending.catch((error) => error.needsLogin || sessionStorage.setItem('ended', plain(`The session may still be valid: ${error.message}`)));
@@ -165,6 +189,7 @@ $('#heat-window').addEventListener('change', () => heat.refresh());
 $('#top-kind').addEventListener('change', () => top.redraw());
 $('#events-kinds').addEventListener('change', () => events.refresh());
 onUsageNavigation(() => usage.refresh());
+onRangeNavigation(() => overview.refresh(), () => explanation.refresh());
 const ended = sessionStorage.getItem('ended');
 sessionStorage.removeItem('ended');
 if (ended === null) refreshAll();

@@ -2,7 +2,10 @@
 
 const utf8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 const hex = (number, digits) => number.toString(16).padStart(digits, '0');
-const maxKeyLength = 160;
+// A name of more than maxKeyLength characters keeps keyHead of them, and keyContext around its end and where it differs.
+const maxKeyLength = 120;
+const keyHead = 48;
+const keyContext = 16;
 
 // plain spells out the characters that are invisible, or that reorder the text around them.
 export const plain = (text) =>
@@ -16,19 +19,42 @@ export const plain = (text) =>
 const rightToLeftLetter = '[\u0590-\u08ff\ufb1d-\ufdff\ufe70-\ufefc\u{10800}-\u{10fff}\u{1e800}-\u{1efff}]';
 export const rightToLeft = new RegExp(`(${rightToLeftLetter}(?: *${rightToLeftLetter})*)`, 'gu');
 
-// keyText shows a key, given with one character for each byte, so that every byte is visible.
-export function keyText(key) {
+// spelled returns the characters that show a key, given with one character for each byte, so that every byte is visible.
+function spelled(key) {
   const escaped = key.replaceAll('\\', '\\\\');
   const spell = (bytes) => [...bytes].map((c) => `\\x${hex(c.charCodeAt(0), 2)}`).join('');
-  const text = plain(escaped.replace(/[\xc0-\xff][\x80-\xbf]*|[\x80-\xbf]/g, (bytes) => {
+  return [...plain(escaped.replace(/[\xc0-\xff][\x80-\xbf]*|[\x80-\xbf]/g, (bytes) => {
     try {
       return utf8.decode(Uint8Array.from(bytes, (c) => c.charCodeAt(0)));
     } catch {
       return spell(bytes);
     }
-  }));
-  const characters = [...text];
-  return characters.length > maxKeyLength ? [...characters.slice(0, maxKeyLength - 24), '…', ...characters.slice(-20)].join('') : text;
+  }))];
+}
+
+// shortened joins the characters of a name. Of a long one it keeps both ends, and the surroundings of some places.
+function shortened(characters, places) {
+  if (characters.length <= maxKeyLength) return characters.join('');
+  const anchors = [...places, characters.length];
+  const kept = (i) => i < keyHead || anchors.some((place) => Math.abs(i - place) <= keyContext);
+  return characters.map((c, i) => (kept(i) ? c : kept(i - 1) ? '…' : '')).join('');
+}
+
+// keyText shows a key that stands alone.
+export const keyText = (key) => shortened(spelled(key), []);
+
+// distinctKeyText returns a function that shows one of a list's keys, with each place where it first differs from another.
+export function distinctKeyText(keys) {
+  const names = [...new Set(keys)].sort().map((key) => ({ key, characters: spelled(key) }));
+  // forks[i] is where name i first differs from the one before it. Two names first differ at the least fork between them.
+  const forks = names.map(({ characters }, i) => {
+    const fork = characters.findIndex((c, at) => c !== names[i - 1]?.characters[at]);
+    return fork < 0 ? characters.length : fork;
+  });
+  const minima = (list) => list.reduce((least, n) => (n < (least.at(-1) ?? Infinity) ? [...least, n] : least), []);
+  const texts = new Map(names.map(({ key, characters }, i) =>
+    [key, shortened(characters, [...minima(forks.slice(0, i + 1).reverse()), ...minima(forks.slice(i + 1))])]));
+  return (key) => texts.get(key);
 }
 
 // startText names the first key of a span, given in base64.
@@ -67,6 +93,7 @@ export function eventTime({ unixMs, late }) {
 
 // errorRate sums the failed calls per second of some kinds of calls, each of which may be absent.
 export const errorRate = (...kinds) => kinds.flatMap((k) => Object.values(k?.errors ?? {})).reduce((sum, n) => sum + n, 0);
+export const allErrorRate = (calls) => errorRate(calls?.reads, calls?.writes, calls?.others);
 
 export const clientText = ({ user, address }) => [user, address].filter(Boolean).join(' at ');
 

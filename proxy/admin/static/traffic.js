@@ -1,7 +1,7 @@
 // The heat map, the charts of traffic and latency below it, and the busiest prefixes, keys and clients.
 
 import { $, bar, clear, color, el, explain, label, notice, show, table } from './dom.js';
-import { clientText, clock, errorRate, keyText, milliseconds, rate, silent, size, startText } from './text.js';
+import { allErrorRate, clientText, clock, distinctKeyText, errorRate, milliseconds, rate, silent, size, startText } from './text.js';
 
 export const heatRows = 16;
 const heatHeight = 224;
@@ -11,7 +11,7 @@ const chartHeight = 100;
 const sumOf = (kind) => (column) => column[kind].reduce((sum, n) => sum + n, 0);
 const trafficLines = [
   ['Reads/s', 'good', sumOf('reads')], ['Writes/s', 'accent', sumOf('writes')], ['Watch events/s', 'learner', sumOf('watchEvents')],
-  ['Errors/s', 'bad', ({ calls }) => errorRate(calls?.reads, calls?.writes)],
+  ['Errors/s', 'bad', ({ calls }) => allErrorRate(calls)],
 ];
 const latencyLines = [
   ['Read p99', 'good', ({ calls }) => calls?.reads?.p99Ms ?? null], ['Write p99', 'accent', ({ calls }) => calls?.writes?.p99Ms ?? null],
@@ -45,6 +45,7 @@ export function showHeatMap({ rowStarts, columns, columnSeconds, servers }) {
   const summary = hottest
     ? `Each row holds the keys from its label to the next. The scale is logarithmic; dark red is ${format(hottest)}.`
     : 'No such traffic in this period.';
+  $('#heat canvas').setAttribute('aria-label', summary);
   explain('#heat', summary, (x, y) => {
     const i = Math.floor((x - left) / step);
     const row = Math.floor(y / rowHeight);
@@ -94,18 +95,19 @@ function showChart(selector, lines, format, { columns, columnSeconds, left, widt
   charts.set(selector, { chart, look });
 }
 
-// showCalls has the rate, latency and errors of all reads and writes, and says which errors those are.
-function showCalls({ reads, writes }) {
+// showCalls has the rate, latency and errors of all reads and writes, and the errors of all other calls. It says which errors those are.
+function showCalls({ reads, writes, others }) {
   const errors = (stats) => el('span', errorRate(stats) ? 'bad' : '', rate(errorRate(stats)));
   const codes = (name, stats) => errorRate(stats) > 0 && el('p', 'bad', `Failed ${name} per second: ${
     Object.entries(stats.errors).sort(([, a], [, b]) => b - a).map(([code, n]) => `${rate(n)} ${code}`).join(', ')}`);
   show($('#calls'), table([
     ['Calls', ([name]) => name],
-    ['Per second', ([, stats]) => rate(stats?.perSecond ?? 0), 'number'],
-    ['p50', ([, stats]) => milliseconds(stats?.p50Ms), 'number'],
-    ['p99', ([, stats]) => milliseconds(stats?.p99Ms), 'number'],
+    ['Per second', ([name, stats]) => rate(name === 'Others' ? null : stats?.perSecond ?? 0), 'number'],
+    ['p50', ([, stats]) => milliseconds(stats?.p50Ms || null), 'number'],
+    ['p99', ([, stats]) => milliseconds(stats?.p99Ms || null), 'number'],
     ['Errors/s', ([, stats]) => errors(stats), 'number'],
-  ], [['Reads', reads], ['Writes', writes]], ([name]) => name), codes('reads', reads), codes('writes', writes));
+  ], [['Reads', reads], ['Writes', writes], ['Others', others]], ([name]) => name),
+  codes('reads', reads), codes('writes', writes), codes('other calls', others));
 }
 
 function showFailures(failures) {
@@ -120,6 +122,7 @@ export function showTop(top) {
   showCalls(top.calls);
   showFailures(top.failures);
   const kind = $('#top-kind').value;
+  const keyText = distinctKeyText(top[kind].map((e) => atob(e.key)));
   const name = (e) => (kind === 'clients' ? clientText(e) || 'other clients' : keyText(atob(e.key)) + (e.truncated ? '…' : '') || '(no prefix)');
   const entry = (e) => el('div', '', el('span', 'key', name(e)), e.isRange && el('span', 'tag', 'range'), bar(e.traffic.work / top.total.work));
   const none = top.failures.length ? 'Nothing else' : 'No traffic';

@@ -2,13 +2,15 @@
 
 import { call } from './api.js';
 import { $, bar, el, notice, show, table } from './dom.js';
-import { count, keyText, plural, silent, size } from './text.js';
+import { count, distinctKeyText, keyText, plural, silent, size } from './text.js';
 
 // path holds the prefixes that lead to the one shown, and pages the first keys of its pages after the first, up to the one shown.
 let path = [''];
 let pages = [];
 // next is where the page after the last one loaded begins, or ''.
 let next = '';
+// shownPage names the prefix and the page that the list has.
+let shownPage = '';
 
 export const loadUsage = () => call('Usage', { prefix: btoa(path.at(-1)), from: btoa(pages.at(-1) ?? ''), depth: 1 });
 
@@ -48,15 +50,17 @@ function showQuotas(quotas) {
   const share = (used, bound) => (bound === '0' ? 0 : used / bound);
   const fullness = (q) => Math.max(share(q.usedBytes, q.bytes), share(q.usedKeys, q.keys));
   const use = (format, q, used, bound) => format(q.measured ? used : null) + (bound === '0' ? '' : ` of ${format(bound)}`);
+  const listed = [...quotas].sort((a, b) => fullness(b) - fullness(a)).slice(0, maxQuotas);
+  const name = distinctKeyText(listed.map((q) => atob(q.prefix)));
   $('#quotas').hidden = quotas.length === 0;
   notice('#quotas', quotas.length > maxQuotas ? `The ${maxQuotas} fullest of ${plural(quotas.length, 'quota')} are listed.` : '');
   show($('#quotas .body'), quotas.length > 0 && table([
-    ['Prefix', (q) => el('span', 'key', keyText(atob(q.prefix)))],
+    ['Prefix', (q) => el('span', 'key', name(atob(q.prefix)))],
     ['Keys', (q) => use(count, q, q.usedKeys, q.keys), 'number'],
     ['Size without history', (q) => use(size, q, q.usedBytes, q.bytes), 'number'],
     ['Used', (q) => (q.measured ? `${Math.floor(100 * fullness(q))}%` : '–'), 'number'],
     ['Share of the quota', (q) => bar(Math.min(fullness(q), 1))],
-  ], [...quotas].sort((a, b) => fullness(b) - fullness(a)).slice(0, maxQuotas), (q) => q.prefix));
+  ], listed, (q) => q.prefix));
 }
 
 // maxTenants is how many tenants are listed. Those that keep the most history come first.
@@ -70,20 +74,30 @@ function tenantName({ name, removing, fenced, moveAllowed }) {
 function showTenants(tenants) {
   const bytes = (t, field) => (t.size?.incomplete ? '≥ ' : '') + size(t.size?.[field] ?? null);
   const quota = (q) => (Number(q?.bytes) ? ` of ${size(q.bytes)}, then ${q.refuse ? 'refused' : 'compacted'}` : '');
+  const listed = [...tenants].sort((a, b) => (b.size?.historyBytes ?? 0) - (a.size?.historyBytes ?? 0)).slice(0, maxTenants);
+  const name = distinctKeyText(listed.map((t) => atob(t.prefix)));
   $('#tenants').hidden = tenants.length === 0;
   notice('#tenants', tenants.length > maxTenants ? `The ${maxTenants} of ${plural(tenants.length, 'tenant')} with the most history are listed.` : '');
   show($('#tenants .body'), tenants.length > 0 && table([
     ['Tenant', tenantName],
-    ['Prefix', (t) => link(atob(t.prefix), keyText(atob(t.prefix)))],
+    ['Prefix', (t) => link(atob(t.prefix), name(atob(t.prefix)))],
     ['Users', (t) => count(t.users.length), 'number'],
     ['Compacted revision', (t) => t.compacted, 'number'],
     ['Live', (t) => bytes(t, 'liveBytes'), 'number'],
     ['History', (t) => bytes(t, 'historyBytes') + quota(t.historyQuota), 'number'],
     ['Compacted, not yet freed', (t) => bytes(t, 'unfreedBytes'), 'number'],
-  ], [...tenants].sort((a, b) => (b.size?.historyBytes ?? 0) - (a.size?.historyBytes ?? 0)).slice(0, maxTenants), (t) => t.name));
+  ], listed, (t) => t.name));
+}
+
+// startPage puts a list that has just been turned to at its top. If the control that led there is gone or off, the focus
+// goes to the list's prefix.
+function startPage(focused) {
+  $('#usage .body').scrollTop = 0;
+  if (focused && (!focused.isConnected || !focused.checkVisibility() || focused.disabled)) $('#usage nav button:last-of-type').focus({ preventScroll: true });
 }
 
 export function showUsage({ root, from, revision, missingRanges, servers, quotas, tenants }) {
+  const focused = $('#usage :focus');
   showTenants(tenants);
   showQuotas(quotas);
   next = atob(root.next);
@@ -101,11 +115,19 @@ export function showUsage({ root, from, revision, missingRanges, servers, quotas
     ...path.flatMap((p, i) => [i && el('span', 'muted', '›'), link(p, i ? keyText(p.slice(path[i - 1].length)) : 'all keys')]),
     from && el('span', 'muted', `from ${keyText(atob(from).slice(atob(root.prefix).length))}`),
     el('span', 'muted', `· ${plural(root.keys, 'key')}, ${size(root.bytes)} with history`));
-  const name = (e) => (e.isKey ? el('span', 'key', keyText(atob(e.prefix))) : link(atob(e.prefix), keyText(atob(e.prefix))));
+  const text = distinctKeyText(root.children.map((e) => atob(e.prefix)));
+  const name = (e) => {
+    const prefix = atob(e.prefix);
+    if (e.truncated) return el('span', '', el('span', 'key', `${text(prefix)}…`), el('span', 'tag', 'truncated'));
+    return e.isKey ? el('span', 'key', text(prefix)) : link(prefix, text(prefix));
+  };
   show($('#usage .body'), root.children.length === 0 ? el('p', 'muted', next ? 'No keys on this page.' : 'No keys.') : table([
     ['Prefix or key', name],
     ['Keys', (e) => count(e.keys), 'number'],
     ['Size', (e) => size(e.bytes), 'number'],
     ['Share', (e) => bar(e.bytes / root.bytes)],
   ], [...root.children].sort((a, b) => b.bytes - a.bytes), (e) => e.prefix));
+  const page = `${root.prefix} ${from}`;
+  if (page !== shownPage) startPage(focused);
+  shownPage = page;
 }

@@ -3,7 +3,9 @@ package console
 import (
 	"crypto/tls"
 	"encoding/json"
+	"fmt"
 	"io"
+	"math"
 	"net/http"
 	"slices"
 	"strings"
@@ -19,7 +21,7 @@ import (
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
 
-var readOnlyCalls = []string{"Overview", "Top", "HeatMap", "Usage", "ListEvents"}
+var readOnlyCalls = []string{"Overview", "Top", "HeatMap", "Usage", "ListEvents", "DescribeRange"}
 
 func must(t *testing.T) func(any, error) {
 	return func(_ any, err error) {
@@ -59,10 +61,18 @@ func (v visitor) request(method, path, body string, headers ...string) response 
 	return response{resp.StatusCode, resp.Header, string(content)}
 }
 
+// requestFor returns a valid request for one of the console's calls.
+func requestFor(name string) string {
+	if name == "DescribeRange" {
+		return `{"rangeId": 1}`
+	}
+	return "{}"
+}
+
 func (v visitor) expectData(who string, code int, headers ...string) {
 	v.t.Helper()
 	for _, name := range readOnlyCalls {
-		if r := v.request("POST", "/ui/api/"+name, "{}", headers...); r.code != code {
+		if r := v.request("POST", "/ui/api/"+name, requestFor(name), headers...); r.code != code {
 			v.t.Errorf("%s for %s: %d %s, want %d", name, who, r.code, r.body, code)
 		}
 	}
@@ -119,6 +129,29 @@ func TestRangeMapGroupsNeighbours(t *testing.T) {
 	must(t)(nil, err)
 	if c := m.Columns; len(m.NodeIds) != 1 || len(c) != 2 || c[0].Ranges != 2 || string(c[1].Start) != "c" || c[1].Voters[0] != 3 || c[1].Unavailable != 0 {
 		t.Errorf("five ranges in two columns: %v", m)
+	}
+}
+
+func TestRangeMapShowsAPart(t *testing.T) {
+	n := testcluster.Start(t, testcluster.Options{Splits: []string{"b", "c", "d", "e"}})
+	for _, c := range []struct {
+		offset, limit uint32
+		want          string
+	}{
+		{1, 2, "1: b c to d"},
+		{4, 2, "3: d e to "},
+		{math.MaxUint32, math.MaxUint32, "0:  b c d e to "},
+		{2, 0, "0:  b c d e to "},
+	} {
+		m, err := adminpb.NewAdminClient(n.Client().ActiveConnection()).RangeMap(t.Context(), &adminpb.RangeMapRequest{Offset: c.offset, Limit: c.limit})
+		must(t)(nil, err)
+		got := fmt.Sprint(m.Offset, ":")
+		for _, column := range m.Columns {
+			got += " " + string(column.Start)
+		}
+		if got += " to " + string(m.End); got != c.want || !slices.Equal(m.Columns[0].Rules, []string{"default"}) {
+			t.Errorf("%d ranges from %d: %q, want %q: %v", c.limit, c.offset, got, c.want, m)
+		}
 	}
 }
 

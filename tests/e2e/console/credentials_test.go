@@ -122,8 +122,8 @@ func TestCredentialsOnMembersAndAProxy(t *testing.T) {
 			}
 		}
 		session := c.login(t, 0, "/ui/api/Authenticate", "olga")
-		for name, want := range map[string]int{"Overview": 200, "Top": 200, "ListEvents": 200, "Usage": 403, "HeatMap": 403} {
-			r := visitor{t: t, url: c.servers[0].ClientURL()}.request("POST", "/ui/api/"+name, "{}", "Authorization", session)
+		for name, want := range map[string]int{"Overview": 200, "Top": 200, "ListEvents": 200, "DescribeRange": 200, "Usage": 403, "HeatMap": 403} {
+			r := visitor{t: t, url: c.servers[0].ClientURL()}.request("POST", "/ui/api/"+name, requestFor(name), "Authorization", session)
 			if r.code != want || strings.Contains(r.body, "secret") || strings.Contains(r.body, "L3NlY3Jl") {
 				t.Errorf("%s: %d %s", name, r.code, r.body)
 			}

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -20,8 +21,8 @@ import (
 // patience is how long the page is given to show something, even on a busy machine.
 const patience = 90 * time.Second
 
-// allLoaded is true once each of the seven panels has shown an answer.
-const allLoaded = `document.querySelectorAll('[data-loaded=true]').length === 7`
+// allLoaded is true once each of the eight panels has shown an answer.
+const allLoaded = `document.querySelectorAll('[data-loaded=true]').length === 8`
 
 func must(tb testing.TB) func(any, error) {
 	return func(_ any, err error) {
@@ -33,11 +34,18 @@ func must(tb testing.TB) func(any, error) {
 }
 
 func startCluster(tb testing.TB, flags ...string) *processes.Cluster {
-	binary := os.Getenv("HAWSER_BINARY")
-	if binary == "" {
+	return startClusterWith(tb, processes.Options{Flags: flags})
+}
+
+// startClusterWith fills in the binary and the directory.
+func startClusterWith(tb testing.TB, opt processes.Options) *processes.Cluster {
+	opt.Binary = os.Getenv("HAWSER_BINARY")
+	if opt.Binary == "" {
 		tb.Fatal("HAWSER_BINARY must name the server; run `make test-ui`")
 	}
-	return processes.Run(tb, processes.Options{Binary: binary, Dir: tb.TempDir(), Flags: append(flags, "--unsafe-no-fsync")})
+	opt.Dir = tb.TempDir()
+	opt.Flags = append(opt.Flags, "--unsafe-no-fsync")
+	return processes.Run(tb, opt)
 }
 
 func adminOf(tb testing.TB, c *processes.Cluster) adminpb.AdminClient {
@@ -52,12 +60,12 @@ type page struct {
 
 // newPage starts a browser. An uncaught exception or a violation of the content security policy
 // fails the test.
-func newPage(tb testing.TB) page {
+func newPage(tb testing.TB, options ...chromedp.ExecAllocatorOption) page {
 	browser, err := exec.LookPath(cmp.Or(os.Getenv("CHROMIUM"), "chromium"))
 	if err != nil {
 		tb.Fatalf("install Chromium, or name it in CHROMIUM: %v", err)
 	}
-	ctx, stop := chromedp.NewExecAllocator(context.Background(), append(chromedp.DefaultExecAllocatorOptions[:],
+	ctx, stop := chromedp.NewExecAllocator(context.Background(), append(slices.Concat(chromedp.DefaultExecAllocatorOptions[:], options),
 		chromedp.ExecPath(browser), chromedp.WSURLReadTimeout(patience),
 		chromedp.Flag("disable-gpu", true), chromedp.Flag("disable-quic", true), chromedp.Flag("disable-component-update", true),
 		chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE 127.*"))...)
@@ -138,6 +146,18 @@ func (p page) signIn(user, password string) {
 	p.await(shows("#login", "Sign in"))
 	p.do(chromedp.Evaluate[chromedp.Void](`document.querySelector('#login').reset()`),
 		chromedp.SendKeys(chromedp.CSS("#user"), user), chromedp.SendKeys(chromedp.CSS("#password"), password+"\r"))
+}
+
+// press types keys, such as kb.Enter, into the element that has the focus.
+func (p page) press(keys string) {
+	p.tb.Helper()
+	p.do(chromedp.KeyEvent(keys))
+}
+
+// run evaluates JavaScript for its effect.
+func (p page) run(script string) {
+	p.tb.Helper()
+	p.do(chromedp.Evaluate[chromedp.Void](script))
 }
 
 func (p page) choose(selector, value string) {

@@ -2,12 +2,14 @@ package ui
 
 import (
 	"context"
+	"encoding/base64"
 	"fmt"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/chromedp/chromedp"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
@@ -29,6 +31,21 @@ const positions = `((selector, ...parts) => {
 // leftToRight is the condition that strings stand on the screen in this order.
 func leftToRight(selector string, parts ...string) string {
 	return fmt.Sprintf(`%s(%q, '%s').every((x, i, all) => i === 0 || x > all[i - 1])`, positions, selector, strings.Join(parts, "', '"))
+}
+
+// openPrefix goes to one of the prefixes that Usage lists first.
+func (p page) openPrefix(prefix string) {
+	p.tb.Helper()
+	button := fmt.Sprintf(`#usage td button[data-prefix=%q]`, base64.StdEncoding.EncodeToString([]byte(prefix)))
+	p.reloadPanels()
+	p.do(chromedp.Click(chromedp.CSS(button)))
+	p.await(shows("#usage nav", prefix))
+}
+
+// reloadPanels saves the wait for the next refresh, as a return to the tab does.
+func (p page) reloadPanels() {
+	p.tb.Helper()
+	p.run(`void document.dispatchEvent(new Event('visibilitychange'))`)
 }
 
 // TestAnOperatorsJobs shares one cluster and one browser, which take long to start. Each job works without the others.
@@ -75,7 +92,7 @@ func TestAnOperatorsJobs(t *testing.T) {
 		repeat(t, 50*time.Millisecond, func(ctx context.Context, _ int) { _, _ = through.Put(ctx, "", "") })
 		p.await(shows("#failures tr", "key is not provided") + "&&" + shows("#failures tr", "127.0.0.1") + "&& !" + shows("#top", "No traffic"))
 		p.await(`[...document.querySelectorAll('#nodes tr')].some((r) => r.querySelector('.tag')?.innerText === 'proxy' && r.querySelector('.number .bad'))`)
-		p.await(shows("#events td", "Proxy "))
+		p.await(shows("#events td", "Proxy ") + "&&" + shows("#proxies", "1 of 1 up"))
 	})
 
 	job("focus-and-selection", func(t *testing.T, p page) {
@@ -87,6 +104,69 @@ func TestAnOperatorsJobs(t *testing.T) {
 		if !p.holds(fmt.Sprintf(`document.activeElement.matches(%q) && String(getSelection()) === 'n1'`, many)) {
 			t.Error("a refresh has dropped the focus or the selection")
 		}
+	})
+
+	job("focus-and-selection-change-places", func(t *testing.T, p page) {
+		must(t)(c.Put(ctx, "/swap/a", strings.Repeat("x", 20_000)))
+		must(t)(c.Put(ctx, "/swap/b/key", strings.Repeat("x", 40_000)))
+		p.openPrefix("/swap/")
+		p.await(shows("#usage tbody tr:first-child", "/swap/b/"))
+		p.run(`document.querySelector('#usage td button').focus(); getSelection().selectAllChildren(document.querySelector('#usage td span'))`)
+		must(t)(c.Put(ctx, "/swap/a", strings.Repeat("x", 80_000)))
+		p.reloadPanels()
+		p.await(shows("#usage tbody tr:first-child", "/swap/a"))
+		if !p.holds(`document.activeElement.matches('#usage td button') && String(getSelection()) === '/swap/a'`) {
+			t.Error("a refresh has dropped the focus or the selection")
+		}
+	})
+
+	job("next-page-starts-at-its-top", func(t *testing.T, p page) {
+		// The largest children are on both pages, and fill the list.
+		for i := range 20 {
+			must(t)(c.Put(ctx, fmt.Sprint("/many/zebra-", i), strings.Repeat("x", 30_000)))
+		}
+		p.openPrefix("/many/")
+		p.run(`document.querySelector('#usage > .body').scrollTop = 1000`)
+		p.reloadPanels()
+		p.await(`document.querySelector('#usage > .body').scrollTop === 1000`)
+		p.do(chromedp.Click(chromedp.CSS("#usage-next")))
+		p.await(shows("#usage nav", "from child-100/"))
+		if !p.holds(`document.querySelector('#usage > .body').scrollTop === 0`) {
+			t.Error("the next page is scrolled down")
+		}
+	})
+
+	job("long-names", func(t *testing.T, p page) {
+		filler := strings.Repeat("x", 250)
+		var conditions []string
+		for _, first := range "ABC" {
+			for _, second := range "DEF" {
+				must(t)(c.Put(ctx, fmt.Sprintf("/long/%s%c%[1]s%[3]c%[1]s", filler, first, second), ""))
+				conditions = append(conditions, fmt.Sprintf(`names.some((name) => /x%cx+…x+%cx/.test(name) && name.length < 200)`, first, second))
+			}
+		}
+		must(t)(c.Put(ctx, "/long/huge"+strings.Repeat("y", 14_000), ""))
+		p.openPrefix("/long/")
+		if !p.holds(`((names) => ` + strings.Join(conditions, "&&") + `)([...document.querySelectorAll('#usage td .key')].map((e) => e.innerText))`) {
+			t.Errorf("the names do not show where they differ:\n%s", p.text())
+		}
+		if !p.holds(shows("#usage td", "/long/hugeyyy") + "&&" + shows("#usage td", "truncated") + "&& !" + shows("#usage", "not listed")) {
+			t.Errorf("the name of 14 KB is not listed:\n%s", p.text())
+		}
+	})
+
+	job("errors-of-all-calls", func(t *testing.T, p page) {
+		other := cluster.Client(t, cluster.Members[1])
+		kv, huge := pb.NewKVClient(other.ActiveConnection()), make([]byte, 3<<20)
+		repeat(t, 500*time.Millisecond, func(ctx context.Context, _ int) { _, _ = kv.Put(ctx, &pb.PutRequest{Key: huge}) })
+		third := cluster.Client(t, cluster.Members[2])
+		repeat(t, 100*time.Millisecond, func(ctx context.Context, _ int) {
+			_, _ = third.Revoke(ctx, 7)
+			_, _ = third.Authenticate(ctx, "nobody", "")
+		})
+		p.await(shows("#failures", "LeaseRevoke") + "&&" + shows("#failures", "Authenticate") + "&&" + shows("#failures", "too large"))
+		p.await(shows("#calls .bad", "ResourceExhausted") + "&&" + shows("#calls .bad", "NotFound") + "&&" + shows("#calls .bad", "FailedPrecondition"))
+		p.await(`[2, 3].every((n) => document.querySelector('#nodes tr:nth-child(' + n + ') .number .bad'))`)
 	})
 
 	job("right-to-left", func(t *testing.T, p page) {
