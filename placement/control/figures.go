@@ -171,10 +171,12 @@ func (f *rangeFigures) has(nodeID uint64, st *placementpb.RangeStats) bool {
 		f.readsOn(nodeID) == nodeRate{nodeID, st.ReadsPerSecond, st.ReadBytesPerSecond}
 }
 
-// take takes the report of one of a range's replicas. A learner does not know the rate of writes.
+// take takes the report of one of a range's replicas. A learner does not know the rate of writes, and may not have all keys yet.
 func (f *rangeFigures) take(from *rangepb.Replica, st *placementpb.RangeStats, now planner.Millis) {
 	*f = f.at(now)
-	f.bytes, f.epoch, f.sized = int64(min(st.Bytes, maxRangeBytes)), st.Epoch, true
+	if !from.Learner || f.epoch != st.Epoch {
+		f.bytes, f.epoch, f.sized = int64(min(st.Bytes, maxRangeBytes)), st.Epoch, true
+	}
 	f.mostBytes = max(f.mostBytes, f.bytes)
 	if !from.Learner {
 		f.writes, f.writeBytes = st.WritesPerSecond, st.WriteBytesPerSecond

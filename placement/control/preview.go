@@ -2,6 +2,7 @@ package control
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -62,52 +63,60 @@ func (p *proposal) splitAround(span rangepb.Span, size int64) {
 	p.before.Ranges, p.after.Ranges = ranges, ranges
 }
 
-// assess returns what the request would come to, and the risks that it has.
+// outlook is the survival of a range before and after a request.
+type outlook struct{ was, will planner.Survival }
+
+// outlooks returns that of each range. Both sides take all members to work, since a failure now is not the request's doing.
+func (p *proposal) outlooks() (all []outlook) {
+	repaired := *p.before
+	repaired.Members = slices.Clone(repaired.Members)
+	for i := range repaired.Members {
+		repaired.Members[i].Lost = false
+	}
+	before, after := repaired.Layout(), p.after.Layout()
+	reachedBefore, reachedAfter := reachableByRule(before), reachableByRule(after)
+	for _, r := range p.before.Ranges {
+		now := before.Survival(&planner.Group{Desc: r.Desc})
+		all = append(all, outlook{now.Least(reachedBefore(r.Desc.Start)), reachedAfter(r.Desc.Start)})
+	}
+	return all
+}
+
+// reachableByRule returns a function that gives the best survival for a key. It computes that once for each rule.
+func reachableByRule(l planner.Layout) func(key []byte) planner.Survival {
+	known := map[*placementpb.Rule]planner.Survival{}
+	return func(key []byte) planner.Survival {
+		rule := l.RuleFor(key)
+		if _, ok := known[rule]; !ok {
+			known[rule] = l.Under(rule).Reachable()
+		}
+		return known[rule]
+	}
+}
+
+// assess returns what the request would come to, and the risks that it has: the first of each kind.
 func (p *proposal) assess() findings {
 	before, after := p.before.Layout(), p.after.Layout()
-	reachable := map[*placementpb.Rule]planner.Survival{}
-	best := func(l planner.Layout, key []byte) planner.Survival {
-		rule := l.RuleFor(key)
-		if _, known := reachable[rule]; !known {
-			reachable[rule] = l.Under(rule).Reachable()
-		}
-		return reachable[rule]
-	}
-	var was, will []planner.Survival
-	for i := range p.before.Ranges {
-		r := &p.before.Ranges[i]
-		was = append(was, before.Survival(&r.Group).Least(best(before, r.Desc.Start)))
-	}
-	clear(reachable)
-	var found findings
-	var least [2]planner.Survival
-	concerned, weakened, singled := 0, 0, 0
-	for i := range p.after.Ranges {
+	var single, fewer *placementpb.Risk
+	var least *outlook
+	for i, o := range p.outlooks() {
 		d := p.after.Ranges[i].Desc
-		will = append(will, best(after, d.Start))
-		switch {
+		switch rule := "rule " + after.RuleFor(d.Start).Name; {
 		case after.For(d).Voters() == 1 && before.For(d).Voters() > 1:
-			singled++
-		case will[i].Below(was[i]):
-			if weakened++; weakened == 1 {
-				found.risks = append(found.risks, fewerFailures(was[i], will[i], "rule "+after.RuleFor(d.Start).Name))
+			single = &placementpb.Risk{
+				Flag: string(risk.AllowSingleCopy), Message: "all but one copy of the keys of " + rule + " would be deleted, and the loss of one disk would then lose them",
 			}
+		case fewer == nil && o.will.Below(o.was):
+			fewer = fewerFailures(o.was, o.will, rule)
 		}
-		if !p.concerns(d) {
-			continue
+		if p.concerns(d) {
+			least = cmp.Or(least, &o)
+			least = &outlook{least.was.Least(o.was), least.will.Least(o.will)}
 		}
-		if concerned++; concerned == 1 {
-			least = [2]planner.Survival{was[i], will[i]}
-		}
-		least = [2]planner.Survival{least[0].Least(was[i]), least[1].Least(will[i])}
 	}
-	if singled > 0 {
-		found.risks = append(found.risks, &placementpb.Risk{
-			Flag: string(risk.AllowSingleCopy), Message: "all but one copy of these keys would be deleted, and the loss of one disk would then lose them",
-		})
-	}
-	found.preview = p.forecast()
-	found.preview.Before, found.preview.After = survivalMessage(least[0]), survivalMessage(least[1])
+	found := findings{preview: p.forecast(), risks: slices.DeleteFunc([]*placementpb.Risk{fewer, single}, func(r *placementpb.Risk) bool { return r == nil })}
+	least = cmp.Or(least, &outlook{})
+	found.preview.Before, found.preview.After = survivalMessage(least.was), survivalMessage(least.will)
 	return found
 }
 
@@ -170,6 +179,9 @@ func (p *proposal) unmetRule(named string) string {
 		had, _ := lacking(p.before, rule)
 		if has < needs && (has < had || rule.Name == named) {
 			return fmt.Sprintf("rule %s needs %s, and only %d would meet it; add or label a node, or lower the rule's number of replicas", rule.Name, risk.Amount(needs, "node"), has)
+		}
+		if rule.Name == named && !planner.RangeLayout(p.after.Members, p.after.Replicas).Under(rule).HasPreferred() {
+			return fmt.Sprintf("no node that meets rule %s has the labels of its leaders; label one first", rule.Name)
 		}
 	}
 	return ""

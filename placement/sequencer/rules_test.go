@@ -105,11 +105,15 @@ func TestARuleIsPreviewedAndThenObeyedThroughFailovers(t *testing.T) {
 	m.down[5] = true
 	m.until("a broken rule", func() bool { return m.ruleStatus().Broken != "" })
 	m.wantRangeOn(2, 1, 4, 5)
+	m.wantRisk(risk.AllowFewerFailures, "1 node now", m.askPlacement(m.setRule(2, "pool=x")))
 }
 
 func TestRulesThatCannotBeMetOrSurviveLessAreRefused(t *testing.T) {
 	m := newRuledModel(t, "abcbc")
 	m.wantOutcome(outcomeImpossible, "only 0 would meet it", m.askPlacement(m.setRule(0, "pool=x")))
+	leaderless := m.setRule(0)
+	leaderless.Rule.Leader = m.parseLabels("zone=nowhere")
+	m.wantOutcome(outcomeImpossible, "labels of its leaders", m.askPlacement(leaderless))
 	m.wantOutcome(outcomeImpossible, "needs 7 nodes", m.askPlacement(m.setRule(7)))
 	m.wantRisk(risk.AllowSingleCopy, "one copy", m.askPlacement(m.setRule(1)))
 	m.wantRisk(risk.AllowFewerFailures, "1 node now", m.askPlacement(m.setRule(2)))
