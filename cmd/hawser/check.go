@@ -22,6 +22,7 @@ const exitCorrupt = 9
 // rangeCheck is `range check`. It collects the results as they arrive.
 type rangeCheck struct {
 	env
+	key *rangeKey
 	// finished is false if the check ended before the last range.
 	started, finished bool
 	names             map[uint64]string
@@ -30,7 +31,7 @@ type rangeCheck struct {
 
 func rangeCheckCommand(e env) *cobra.Command {
 	r := &rangeCheck{env: e}
-	return &cobra.Command{
+	cmd := &cobra.Command{
 		Use:   "check [ID...]",
 		Short: "Compare the replicas of ranges, and replace those that are corrupt",
 		Long: `Each voter of a range reads all its data and hashes it at one revision. A replica that is
@@ -41,10 +42,19 @@ with its data, and rebuilds what differs. Without IDs it checks all ranges.
 Exit codes: 9 if it found corruption, 7 if some replicas could not be compared.`,
 		RunE: r.run,
 	}
+	r.key = e.addRangeKey(cmd, "check the range that holds this key", nil)
+	return cmd
 }
 
 func (r *rangeCheck) run(cmd *cobra.Command, args []string) error {
 	req := &adminpb.CheckRangesRequest{}
+	if r.key.isSet() {
+		id, _, err := r.key.rangeID(cmd.Context(), nil)
+		if err != nil {
+			return err
+		}
+		req.RangeIds = []uint64{id}
+	}
 	for _, arg := range args {
 		id, err := parseRangeID(arg)
 		if err != nil {

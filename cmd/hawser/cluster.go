@@ -65,7 +65,7 @@ func (st clusterStatus) json() object {
 func nodeStatusJSON(n *adminpb.NodeStatus) object {
 	return fields(n, "id=node_id", "name", "zone", "role", "draining", "alive", "catching_up", "unfit_reason", "replicas",
 		"leaders,null", "bytes,null", "writes_per_second,null", "disk_used_bytes=disk_used,null", "disk_free_bytes=disk_free,null",
-		"clock_skew_ms,null", "load_percent,null", "load_resource", "labels")
+		"clock_skew_ms,null", "load_percent,null", "load_resource", "labels", "incoming_bytes,null")
 }
 
 // tlsFilesJSON returns the files of all servers in one list.
@@ -242,9 +242,13 @@ func nodeStatusRow(n *adminpb.NodeStatus, names map[uint64]string) []string {
 	case n.Alive:
 		status = "up"
 	}
+	data := known(n.Bytes, "-", sizeText)
+	if n.GetIncomingBytes() > 0 {
+		data += " (+" + sizeText(n.GetIncomingBytes()) + " incoming)"
+	}
 	return []string{
 		nodeName(n.NodeId, names), orDash(n.Zone), status, nodeState(n.Role, n.Draining, n.Replicas), decimal(n.Replicas), known(n.Leaders, "-", decimal),
-		known(n.Bytes, "-", sizeText), known(n.WritesPerSecond, "-", func(rate float32) string { return fmt.Sprintf("%.0f", rate) }),
+		data, known(n.WritesPerSecond, "-", func(rate float32) string { return fmt.Sprintf("%.0f", rate) }),
 		known(n.DiskUsed, "-", sizeText), known(n.DiskFree, "-", sizeText),
 	}
 }

@@ -212,6 +212,18 @@ j: 30%, 300 MiB of 1000 MiB, 10 MiB/s, 1m10s left
 `; got != want {
 		t.Errorf("lines:\n%s", got)
 	}
+	// A command that joins a job late has seen none of its progress. A trickle, or a blocked job, gives no time.
+	late := func(remaining uint64, blocked string) *adminpb.PlannerJob {
+		return &adminpb.PlannerJob{Id: "j", RemainingBytes: remaining, TotalBytes: 1000 << 20, Blocked: blocked}
+	}
+	if got, want := show(false, late(500<<20, ""), late(500<<20-1000, ""), late(400<<20, ""), late(400<<20, "down")), `j: 50%, 500 MiB of 1000 MiB, time left unknown
+j: 50%, 500 MiB of 1000 MiB, time left unknown
+j: 60%, 600 MiB of 1000 MiB, 5120 KiB/s, 1m20s left
+blocked: down
+j: 60%, 600 MiB of 1000 MiB, time left unknown
+`; got != want {
+		t.Errorf("lines:\n%s", got)
+	}
 	got := show(true, &adminpb.PlannerJob{RemainingRanges: 40}, &adminpb.PlannerJob{RemainingRanges: 20})
 	if !strings.Contains(got, "\r[==========          ]  50% 20 of 40 ranges, 2.0/s, 10s left") || strings.Contains(got, "\n") {
 		t.Errorf("bar: %q", got)

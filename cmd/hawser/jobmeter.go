@@ -16,12 +16,14 @@ const (
 	meterLineEvery = 2 * time.Second
 	// meterBarWidth keeps the bar and its figures within 80 columns.
 	meterBarWidth = 20
+	// maxExtrapolation is how many times the work that it has seen done the meter foresees.
+	maxExtrapolation = 50
 )
 
 // jobMeter shows the progress of a job: one redrawn bar on a terminal, lines elsewhere.
 //
-// The planner reports only what remains. That can grow, and is too low while a new sequencer
-// learns the sizes. So the total is the most that has remained, and the rate counts from then.
+// What remains can grow, and is too low while a new sequencer learns the sizes. So the rate counts from when the
+// most has remained. That is also the total, unless the planner names a larger one.
 type jobMeter struct {
 	progressBar
 
@@ -33,14 +35,16 @@ type jobMeter struct {
 
 type workCounter struct {
 	total, remaining uint64
-	since            time.Time
+	// peak is the most that has remained, at the time since.
+	peak  uint64
+	since time.Time
 }
 
-func (c *workCounter) observe(now time.Time, remaining uint64) {
-	if remaining > c.total {
-		c.total, c.since = remaining, now
+func (c *workCounter) observe(now time.Time, remaining, total uint64) {
+	if remaining > c.peak {
+		c.peak, c.since = remaining, now
 	}
-	c.remaining = remaining
+	c.total, c.remaining = max(c.total, total, remaining), remaining
 }
 
 func newJobMeter(out io.Writer) *jobMeter {
@@ -48,8 +52,8 @@ func newJobMeter(out io.Writer) *jobMeter {
 }
 
 func (m *jobMeter) update(now time.Time, job *adminpb.PlannerJob) {
-	m.bytes.observe(now, job.GetRemainingBytes())
-	m.ranges.observe(now, job.GetRemainingRanges())
+	m.bytes.observe(now, job.GetRemainingBytes(), job.GetTotalBytes())
+	m.ranges.observe(now, job.GetRemainingRanges(), 0)
 	if job.GetBlocked() != "" {
 		m.notify("blocked: " + printable(job.GetBlocked()))
 	} else {
@@ -74,7 +78,8 @@ func (m *jobMeter) notify(notice string) {
 	}
 }
 
-// figures measures in bytes, or in ranges if the job copies nothing.
+// figures measures in bytes, or in ranges if the job copies nothing. It names a time only while the job runs, and
+// once it has seen enough progress.
 func (m *jobMeter) figures(now time.Time) (fraction float64, text string) {
 	work, inBytes := m.bytes, m.bytes.total > 0
 	if !inBytes {
@@ -85,19 +90,23 @@ func (m *jobMeter) figures(now time.Time) (fraction float64, text string) {
 	if inBytes {
 		text = sizeText(done) + " of " + sizeText(total)
 	}
-	if done == 0 || elapsed <= 0 {
+	if done == 0 {
 		return 0, text + ", time left unknown"
 	}
 	if work.remaining == 0 {
 		return 1, text + ", finishing"
 	}
-	rate := float64(done) / elapsed.Seconds()
+	fraction, seen := float64(done)/float64(total), work.peak-work.remaining
+	if elapsed <= 0 || seen*maxExtrapolation < work.remaining || m.notice != "" {
+		return fraction, text + ", time left unknown"
+	}
+	rate := float64(seen) / elapsed.Seconds()
 	rateText := strconv.FormatFloat(rate, 'f', 1, 64)
 	if inBytes {
 		rateText = sizeText(uint64(rate))
 	}
-	left := time.Duration(min(float64(work.remaining)/rate, 1e9)+0.5) * time.Second
-	return float64(done) / float64(total), fmt.Sprintf("%s, %s/s, %s left", text, rateText, left)
+	left := time.Duration(float64(work.remaining)/rate+0.5) * time.Second
+	return fraction, fmt.Sprintf("%s, %s/s, %s left", text, rateText, left)
 }
 
 // printable quotes a text that could otherwise control the terminal.

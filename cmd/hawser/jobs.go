@@ -43,7 +43,7 @@ func (e env) printJobs(resp *adminpb.ListJobsResponse) {
 		jobs = append(jobs, fields(j, "kind", "node_id").
 			with("node_name", resp.Nodes[j.NodeId]).with("state", state).with("groups_done", 0).with("groups_total", 0).
 			and(j, "id,omitempty", "range_id,omitempty", "target_node_id,omitempty", "reason,omitempty",
-				"remaining_bytes,omitempty", "remaining_ranges,omitempty", "blocked,omitempty"))
+				"remaining_bytes,omitempty", "remaining_ranges,omitempty", "blocked,omitempty", "detail,omitempty", "total_bytes,omitempty"))
 		rows = append(rows, plannerJobRow(j, state, resp.Nodes))
 	}
 	e.out.json(object{{"jobs", jobs}})
@@ -58,14 +58,26 @@ func plannerJobRow(j *adminpb.PlannerJob, state string, names map[uint64]string)
 	if j.TargetNodeId != 0 {
 		detail = append(detail, "to "+nodeName(j.TargetNodeId, names))
 	}
-	if j.Reason != "" {
-		detail = append(detail, "("+j.Reason+")")
+	if reason := reasonText(j); reason != "" {
+		detail = append(detail, "("+reason+")")
 	}
 	if j.Blocked != "" {
 		detail = append(detail, j.Blocked)
 	}
-	progress := fmt.Sprintf("%s, %s left", risk.Amount(j.RemainingRanges, "range"), sizeText(j.RemainingBytes))
+	left := sizeText(j.RemainingBytes)
+	if j.TotalBytes > j.RemainingBytes {
+		left += " of " + sizeText(j.TotalBytes)
+	}
+	progress := fmt.Sprintf("%s, %s left", risk.Amount(j.RemainingRanges, "range"), left)
 	return []string{j.Kind, nodeName(j.NodeId, nil), orDash(names[j.NodeId]), state, progress, orDash(j.Id), orDash(strings.Join(detail, " "))}
+}
+
+// reasonText is a job's reason, with its figures if it has any.
+func reasonText(j *adminpb.PlannerJob) string {
+	if j.Reason == "" || j.Detail == "" {
+		return j.Reason + j.Detail
+	}
+	return j.Reason + ": " + j.Detail
 }
 
 // cancelJob is `job cancel`.

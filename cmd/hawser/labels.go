@@ -7,7 +7,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -28,7 +27,7 @@ The command does not wait for the replicas that move; "hawser rule list" shows t
 		},
 	}
 	cmd.Flags().BoolVar(&r.DryRun, "dry-run", false, "only show what would move")
-	cmd.Flags().BoolVar(&r.AllowFewerFailures, string(risk.AllowFewerFailures), false, "accept that keys survive fewer failures of nodes or zones")
+	addFewerFailuresFlag(cmd, &r.AllowFewerFailures)
 	return cmd
 }
 

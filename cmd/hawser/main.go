@@ -196,8 +196,8 @@ does not list has no effect and logs a warning.`,
 	}
 	add("setup", "Set up a cluster", initCommand, certCommand)
 	add("inspect", "Inspect and manage it", clusterCommand, nodeCommand, topCommand, usageCommand)
-	add("protect", "Back up and undo", backupCommand, snapshotCommand, changesCommand, historyCommand, undoCommand)
 	add("place", "Place data", ruleCommand, rangeCommand, rebalanceCommand, jobCommand)
+	add("protect", "Back up and undo", backupCommand, snapshotCommand, changesCommand, historyCommand, undoCommand)
 	add("share", "Share a cluster", tenantCommand, quotaCommand, limitCommand, userCommand)
 	add("move", "Migrate, recover and upgrade", followCommand, recoverCommand, upgradeCommand)
 	add("other", "Other commands", proxyCommand, statefulSetCommand, debugCommand, versionCommand)

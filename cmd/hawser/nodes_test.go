@@ -24,9 +24,9 @@ type nodesJSON struct {
 func TestNodeList(t *testing.T) {
 	addr := listenAdmin(t, newFakeAdmin())
 	code, stdout, stderr := execute(t, "", "node", "list", "--endpoints", addr)
-	const want = `ID   NAME  ALIVE  REPLICAS  LEADERS  DISK USED  DISK FREE  VERSION  PEER ADDRS     CLIENT ADDRS                 ZONE  ROLE  LABELS
-abc  n1    true   3         1        5120 KiB   30 GiB     v1       http://a:2380  http://a:2379,http://b:2379  -     -     -
-def  n2    false  2         -        -          -          -        http://c:2380  -                            -     -     -
+	const want = `ID   NAME  ALIVE  REPLICAS  LEADERS  DISK USED  DISK FREE  VERSION  PEER ADDRS     CLIENT ADDRS                 ZONE  ROLE  LABELS  GROWTH/DAY  FULL IN
+abc  n1    true   3         1        5120 KiB   30 GiB     v1       http://a:2380  http://a:2379,http://b:2379  -     -     -       2048 MiB    15d
+def  n2    false  2         -        -          -          -        http://c:2380  -                            -     -     -       -           -
 `
 	if code != 0 || stdout != want {
 		t.Errorf("code %d, %s\n%s\nwant\n%s", code, stderr, stdout, want)

@@ -13,23 +13,15 @@ import (
 )
 
 func rangeCommand(a *app) *cobra.Command {
-	cmd := group("range", "Inspect, split, merge, move and check ranges", "")
+	cmd := group("range", "Find, split, scatter, merge, move and check ranges", "")
 	e := a.newEnv(cmd)
-	a.addWithOutput(cmd,
-		&cobra.Command{Use: "list", Short: "List the ranges in key order", Args: cobra.NoArgs, RunE: showing(e, (*admin).ListRanges, e.printRanges)},
-		&cobra.Command{Use: "describe ID", Short: "Show one range and the state of its replica", Args: cobra.ExactArgs(1), RunE: e.describeRange},
-		rangeSplitCommand(e), rangeMoveCommand(e), rangeMergeCommand(e), rangeCheckCommand(e))
+	a.addWithOutput(cmd, rangeListCommand(e), rangeDescribeCommand(e),
+		rangeSplitCommand(e), rangeScatterCommand(e), rangeMoveCommand(e), rangeMergeCommand(e), rangeCheckCommand(e))
 	cmd.AddCommand(transferLeaderCommand(e))
 	return cmd
 }
 
-// printRanges prints the answer of `range list`.
-func (e env) printRanges(resp *adminpb.ListRangesResponse) {
-	e.out.json(fields(resp, "revision").with("ranges", each(resp.Ranges, rangeInfoJSON)))
-	e.out.table(rangeHeader, each(resp.Ranges, func(r *adminpb.RangeInfo) []string { return rangeRow(r, resp.Nodes) }))
-}
-
-var rangeHeader = []string{"ID", "START", "END", "EPOCH", "ACTIVE", "KEYS", "BYTES", "RESOLVED", "LEADER", "REPLICAS", "SCRUBBED"}
+var rangeHeader = []string{"ID", "START", "END", "EPOCH", "ACTIVE", "KEYS", "BYTES", "RESOLVED", "LEADER", "REPLICAS", "SCRUBBED", "READS/S", "WRITES/S", "RULE"}
 
 // rangeRow has no figures if no node supplied any.
 func rangeRow(r *adminpb.RangeInfo, names map[uint64]string) []string {
@@ -42,7 +34,8 @@ func rangeRow(r *adminpb.RangeInfo, names map[uint64]string) []string {
 	}
 	d := r.Desc
 	replicas := replicaList(d, func(replica *rangepb.Replica) string { return nodeName(replica.NodeId, names) })
-	return slices.Concat(cells(d.GetRangeId(), boundary(d.GetStart()), boundary(d.GetEnd()), d.GetEpoch()), figures, cells(nodeName(r.LeaderNodeId, names), replicas, scrubbedText(r)))
+	return slices.Concat(cells(d.GetRangeId(), boundary(d.GetStart()), boundary(d.GetEnd()), d.GetEpoch()), figures,
+		cells(nodeName(r.LeaderNodeId, names), replicas, scrubbedText(r), known(r.ReadsPerSecond, "-", rateText), known(r.WritesPerSecond, "-", rateText), orDash(r.Rule)))
 }
 
 // replicaList lists the replicas by some name, and marks the learners.
@@ -55,15 +48,20 @@ func replicaList(d *rangepb.RangeDescriptor, name func(*rangepb.Replica) string)
 	}), ",")
 }
 
-// describeRange is `range describe`.
-func (e env) describeRange(cmd *cobra.Command, args []string) error {
-	id, err := parseRangeID(args[0])
-	if err != nil {
-		return err
+func rangeDescribeCommand(e env) *cobra.Command {
+	cmd := &cobra.Command{Use: "describe ID | --key KEY", Short: "Show one range, and why it is or is not being moved, split or merged"}
+	key := e.addRangeKey(cmd, keyInsteadOfID, cobra.ExactArgs(1))
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		id, _, err := key.rangeID(cmd.Context(), args)
+		if err != nil {
+			return err
+		}
+		return show(cmd.Context(), e, (*admin).DescribeRange, &adminpb.DescribeRangeRequest{RangeId: id}, e.printRange)
 	}
-	return show(cmd.Context(), e, (*admin).DescribeRange, &adminpb.DescribeRangeRequest{RangeId: id}, e.printRange)
+	return cmd
 }
 
+// printRange prints the answer of `range describe`.
 func (e env) printRange(resp *adminpb.DescribeRangeResponse) {
 	info, d := resp.Range, resp.Range.GetDesc()
 	rows := [][]string{
@@ -77,6 +75,10 @@ func (e env) printRange(resp *adminpb.DescribeRangeResponse) {
 		cells("approximate bytes", info.GetApproximateBytes()),
 		cells("resolved revision", info.GetResolved()),
 		{"scrubbed", scrubbedText(info)},
+		{"rule", orDash(info.GetRule())},
+	}
+	if info != nil && info.WritesPerSecond != nil {
+		rows = append(rows, cells("reads per second", rateText(info.GetReadsPerSecond())), cells("writes per second", rateText(info.GetWritesPerSecond())))
 	}
 	if info.GetDamaged() {
 		rows = append(rows, []string{"damaged", "true"})
@@ -93,6 +95,9 @@ func (e env) printRange(resp *adminpb.DescribeRangeResponse) {
 			cells("queued writes", r.Queued),
 			cells("latches", r.Latches),
 		)
+	}
+	for _, sentence := range resp.Explanations {
+		rows = append(rows, []string{"planner", sentence})
 	}
 	e.out.json(describedRangeJSON(resp))
 	e.out.table(cells("range", d.GetRangeId()), rows)

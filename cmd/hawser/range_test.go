@@ -52,7 +52,7 @@ func (f *fakeAdmin) ServerInfo(context.Context, *adminpb.ServerInfoRequest) (*ad
 func (f *fakeAdmin) ListNodes(context.Context, *adminpb.ListNodesRequest) (*adminpb.ListNodesResponse, error) {
 	return &adminpb.ListNodesResponse{Nodes: []*adminpb.NodeInfo{
 		{NodeId: 0xabc, Name: "n1", PeerUrls: []string{"http://a:2380"}, ClientUrls: []string{"http://a:2379", "http://b:2379"}, Version: "v1",
-			Replicas: 3, Alive: true, Leaders: 1, DiskUsed: 5 << 20, DiskFree: 30 << 30},
+			Replicas: 3, Alive: true, Leaders: 1, DiskUsed: 5 << 20, DiskFree: 30 << 30, DiskGrowth: new(int64(2 << 30))},
 		{NodeId: 0xdef, Name: "n2", PeerUrls: []string{"http://c:2380"}, Replicas: 2},
 	}}, nil
 }
@@ -180,10 +180,10 @@ func TestRangeListShowsTheDirectoryInKeyOrder(t *testing.T) {
 	if code != 0 || stderr != "" {
 		t.Fatalf("code %d, %s", code, stderr)
 	}
-	want := `ID  START    END      EPOCH  ACTIVE  KEYS  BYTES  RESOLVED  LEADER  REPLICAS  SCRUBBED
-1   -        "b\x00"  3      true    10    2048   41        n1      n1        -
-3   "b\x00"  "m"      1      false   10    2048   41        -       n1        -
-2   "m"      -        1      false   10    2048   41        -       n1        -
+	want := `ID  START    END      EPOCH  ACTIVE  KEYS  BYTES  RESOLVED  LEADER  REPLICAS  SCRUBBED  READS/S  WRITES/S  RULE
+1   -        "b\x00"  3      true    10    2048   41        n1      n1        -         -        -         -
+3   "b\x00"  "m"      1      false   10    2048   41        -       n1        -         -        -         -
+2   "m"      -        1      false   10    2048   41        -       n1        -         -        -         -
 `
 	if stdout != want {
 		t.Errorf("got\n%s\nwant\n%s", stdout, want)

@@ -16,13 +16,14 @@ func rangeJSON(d *rangepb.RangeDescriptor) object {
 func rangeInfoJSON(r *adminpb.RangeInfo) object {
 	return rangeJSON(r.GetDesc()).
 		and(r, "active", "live_keys", "approximate_bytes", "resolved", "damaged,omitempty", "leader_node_id,omitempty", "figures_node_id").
-		with("scrubbed", unixMsText(r.GetScrubbedUnixMs()))
+		with("scrubbed", unixMsText(r.GetScrubbedUnixMs())).
+		and(r, "reads_per_second,null", "writes_per_second,null", "rule")
 }
 
 // describedRangeJSON has null for Raft while the replica is not loaded.
 func describedRangeJSON(resp *adminpb.DescribeRangeResponse) object {
 	raft := fields(resp.Raft, "term", "leader_replica_id", "commit_index", "applied_index", "first_index", "last_index", "queued", "latches")
-	return object{{"range", rangeInfoJSON(resp.Range)}, {"raft", nullUnless(resp.Raft != nil, raft)}}
+	return object{{"range", rangeInfoJSON(resp.Range)}, {"raft", nullUnless(resp.Raft != nil, raft)}}.and(resp, "explanations")
 }
 
 func splitJSON(s *adminpb.SplitRangeResponse) object {

@@ -14,10 +14,7 @@ func rebalanceCommand(a *app) *cobra.Command {
 		Use:   "rebalance",
 		Short: "Show the planner's plan, run it, and wait until the cluster is balanced",
 		Long: `The planner balances the cluster by itself. This command balances it more closely,
-and waits for the result. It also works while the planner is off.
-
-The first rebalance of a cluster from release 0.4.0 or earlier turns copysets on for good, which
-may copy about half of all replicas. Use --dry-run to see the plan first.`,
+and waits for the result. It also works while the planner is off.`,
 		Args: cobra.NoArgs,
 	}
 	j := &job{env: a.newEnv(cmd)}
@@ -40,7 +37,7 @@ func (j *job) rebalance(ctx context.Context, dryRun bool) error {
 		}
 	}
 	steps := each(plan.Steps, func(s *adminpb.PlannerJob) object {
-		return fields(s, "kind", "range_id", "from_node_id=node_id", "to_node_id=target_node_id", "bytes=remaining_bytes", "reason")
+		return fields(s, "kind", "range_id", "from_node_id=node_id", "to_node_id=target_node_id", "bytes=remaining_bytes", "reason", "detail")
 	})
 	details := object{{"plan", steps}, {"plan_bytes", bytes}}
 	if dryRun || len(steps) > 0 {
@@ -67,7 +64,7 @@ func (j *job) printPlan(plan *adminpb.PlanRebalanceResponse, bytes uint64) {
 		return
 	}
 	j.out.table([]string{"STEP", "RANGE", "FROM", "TO", "BYTES", "REASON"}, each(plan.Steps, func(s *adminpb.PlannerJob) []string {
-		return cells(s.Kind, s.RangeId, nodeName(s.NodeId, plan.Nodes), nodeName(s.TargetNodeId, plan.Nodes), sizeText(s.RemainingBytes), orDash(s.Reason))
+		return cells(s.Kind, s.RangeId, nodeName(s.NodeId, plan.Nodes), nodeName(s.TargetNodeId, plan.Nodes), sizeText(s.RemainingBytes), orDash(reasonText(s)))
 	}))
 	j.out.line("\n%s, %s to copy.", risk.Amount(len(plan.Steps), "step"), sizeText(bytes))
 }

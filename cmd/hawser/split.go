@@ -24,6 +24,8 @@ const (
 	oneByOne = 64
 	// progressEvery is how often the progress of many splits is told.
 	progressEvery = time.Second
+	// loadSplitWait is how long the server may take to sample the load of a range.
+	loadSplitWait = time.Minute
 )
 
 // rangeSplit is `range split`, which is given keys or one range.
@@ -31,7 +33,8 @@ type rangeSplit struct {
 	env
 	keysFile     string
 	hexKeys      bool
-	id           string
+	id, by       string
+	key          *rangeKey
 	skipExisting bool
 
 	total int
@@ -46,25 +49,26 @@ type rangeSplit struct {
 func rangeSplitCommand(e env) *cobra.Command {
 	c := &rangeSplit{env: e}
 	cmd := &cobra.Command{
-		Use:   "split KEY... | --keys-file FILE | --id N",
-		Short: "Split ranges at keys, or halve one by size",
+		Use:   "split KEY... | --keys-file FILE | --id N | --key KEY --by size|load",
+		Short: "Split ranges at keys, or halve one by size or load",
 		Long: `Each KEY becomes the first key of a new range. Keys may be given in any order. The
-command stops at the first split that fails and prints the completed ones. With --id, the
-range is split near the middle of its data.`,
+command stops at the first split that fails and prints the completed ones. With --id or
+--key, one range is split near the middle of its data, or with --by load where its load is halved.`,
 		RunE: c.run,
 	}
 	f := cmd.Flags()
 	f.StringVar(&c.keysFile, "keys-file", "", "file with one key per line, - for standard input; blank lines are skipped")
 	f.BoolVar(&c.hexKeys, "hex", false, "keys are given in hexadecimal")
-	c.keyFormat.addFlag(cmd)
-	f.StringVar(&c.id, "id", "", "split this range in half by size")
+	c.key = e.addRangeKey(cmd, "halve the range that holds this key", nil)
+	f.Var(choice(&c.by, "size", "load"), "by", "what to halve (default with --id: size)")
+	f.StringVar(&c.id, "id", "", "halve this range")
 	f.BoolVar(&c.skipExisting, "skip-existing", false, "skip keys that are already boundaries")
 	return cmd
 }
 
 // run asks for the splits and returns the first failure. Nothing is asked for after that.
 func (c *rangeSplit) run(cmd *cobra.Command, args []string) error {
-	requests, err := c.requests(args)
+	requests, err := c.requests(cmd.Context(), args)
 	if err != nil {
 		return err
 	}
@@ -91,7 +95,7 @@ func (c *rangeSplit) run(cmd *cobra.Command, args []string) error {
 }
 
 // requests checks everything that can be checked before the first split.
-func (c *rangeSplit) requests(args []string) ([]*adminpb.SplitRangeRequest, error) {
+func (c *rangeSplit) requests(ctx context.Context, args []string) ([]*adminpb.SplitRangeRequest, error) {
 	if c.hexKeys {
 		if c.keyFormat != keysByDefault && c.keyFormat != keysInHex {
 			return nil, failf(exitUsage, "--hex contradicts --key-format %s", c.keyFormat)
@@ -113,11 +117,15 @@ func (c *rangeSplit) requests(args []string) ([]*adminpb.SplitRangeRequest, erro
 		keys = append(keys, fromFile...)
 	}
 	switch {
-	case c.id != "" && len(keys) > 0:
-		return nil, failf(exitUsage, "--id and keys exclude each other")
-	case c.id != "":
-		id, err := parseRangeID(c.id)
-		return []*adminpb.SplitRangeRequest{{At: &adminpb.SplitRangeRequest_RangeId{RangeId: id}}}, err
+	case (c.id != "" || c.key.isSet()) && len(keys) > 0, c.id != "" && c.key.isSet():
+		return nil, failf(exitUsage, "--id, --key and keys exclude each other")
+	case c.key.isSet() && c.by == "":
+		return nil, failf(exitUsage, "--key names a range to halve, and needs --by size or --by load; to split at the key, give it without --key")
+	case c.id != "" || c.key.isSet():
+		r, err := c.halving(ctx)
+		return []*adminpb.SplitRangeRequest{r}, err
+	case c.by != "":
+		return nil, failf(exitUsage, "--by halves one range; name it with --id or --key")
 	case len(keys) == 0 && c.keysFile != "":
 		return nil, failf(exitUsage, "--keys-file: %s has no keys", c.keysFile)
 	case len(keys) == 0:
@@ -128,6 +136,19 @@ func (c *rangeSplit) requests(args []string) ([]*adminpb.SplitRangeRequest, erro
 	return each(keys, func(key []byte) *adminpb.SplitRangeRequest {
 		return &adminpb.SplitRangeRequest{At: &adminpb.SplitRangeRequest_Key{Key: key}}
 	}), nil
+}
+
+// halving returns the request that halves the range of --id or --key.
+func (c *rangeSplit) halving(ctx context.Context) (*adminpb.SplitRangeRequest, error) {
+	byLoad := c.by == "load"
+	if byLoad {
+		c.conn.serverWaits = loadSplitWait
+	}
+	id, _, err := c.key.rangeID(ctx, []string{c.id})
+	if err == nil && byLoad {
+		err = c.needRulesVersion(ctx, "--by load")
+	}
+	return &adminpb.SplitRangeRequest{At: &adminpb.SplitRangeRequest_RangeId{RangeId: id}, ByLoad: byLoad}, err
 }
 
 // byHalves orders splits so that each range is cut near the middle of what is

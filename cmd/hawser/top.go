@@ -17,7 +17,7 @@ func topCommand(a *app) *cobra.Command {
 		Long: `Show the prefixes, keys and clients that cause the most work, over all nodes and proxies. WORK
 is the share of an estimate of the CPU time, which counts scanned keys even if they are not returned.
 The other figures are per second. A last list says whose calls fail, and why. All are estimated
-from samples.`,
+from samples. RANGE is the first range of a prefix or key, with the number of further ones.`,
 		Args: cobra.MaximumNArgs(1),
 	}
 	r, f := new(adminpb.TopRequest), cmd.Flags()
@@ -78,17 +78,29 @@ func clientText(address, user string) string {
 	return address + " user " + strconv.Quote(user)
 }
 
-// trafficRow returns the columns of an entry. Its work is a share of total's.
-func trafficRow(t, total *adminpb.Traffic, name string) []string {
+// trafficRow returns the columns of an entry, of which last name it. Its work is a share of total's.
+func trafficRow(t, total *adminpb.Traffic, last ...string) []string {
 	size := func(r float32) string { return sizeText(uint64(r + 0.5)) }
 	work := "-"
 	if total.GetWork() > 0 {
 		work = strconv.FormatFloat(float64(100*t.GetWork()/total.Work), 'f', 0, 32) + "%"
 	}
-	return []string{
+	return append([]string{
 		work, rateText(t.GetScannedKeys()), rateText(t.GetLeaseCalls()), rateText(t.GetReads()), rateText(t.GetWrites()), rateText(t.GetWatchEvents()),
-		size(t.GetReadBytes()), size(t.GetWriteBytes()), size(t.GetWatchBytes()), name,
+		size(t.GetReadBytes()), size(t.GetWriteBytes()), size(t.GetWatchBytes()),
+	}, last...)
+}
+
+// located returns the columns of a prefix or a key: its name, its ranges, and the leader of the first.
+func located(name string, e *adminpb.TopEntry) []string {
+	ranges := "-"
+	if e.RangeId != 0 {
+		ranges = decimal(e.RangeId)
 	}
+	if e.Ranges > 1 {
+		ranges += " (+" + decimal(e.Ranges-1) + ")"
+	}
+	return []string{name, ranges, orDash(e.Leader)}
 }
 
 func topKeyText(e *adminpb.TopEntry) string {
@@ -107,23 +119,27 @@ func (a *app) printTop(r *adminpb.TopRequest, resp *adminpb.TopResponse) {
 	servers := warnOfServers(a.stderr, resp.Servers)
 	a.out.json(fields(r, "window_seconds").
 		with("total", fields(resp.Total, trafficFields...)).
-		with("prefixes", entriesJSON(resp.Prefixes, "prefix=key")).
-		with("keys", entriesJSON(resp.Keys, "key", "truncated", "is_range")).
+		with("prefixes", entriesJSON(resp.Prefixes, "prefix=key", "range_id,omitempty", "ranges,omitempty", "leader,omitempty")).
+		with("keys", entriesJSON(resp.Keys, "key", "truncated", "is_range", "range_id,omitempty", "ranges,omitempty", "leader,omitempty")).
 		with("clients", entriesJSON(resp.Clients, "address", "user")).
 		with("failures", each(resp.Failures, func(f *adminpb.Failure) object { return fields(f, "address", "user", "method", "reason", "per_second") })).
 		with("servers", servers))
-	table := func(title string, entries []*adminpb.TopEntry, name func(*adminpb.TopEntry) string, rows ...[]string) {
-		for _, e := range entries {
-			rows = append(rows, trafficRow(e.Traffic, resp.Total, name(e)))
-		}
-		a.out.table([]string{"WORK", "SCANNED/S", "LEASE/S", "READS/S", "WRITES/S", "EVENTS/S", "READ/S", "WRITTEN/S", "WATCHED/S", title}, rows)
+	table := func(titles []string, entries []*adminpb.TopEntry, last func(*adminpb.TopEntry) []string) {
+		a.out.table(append([]string{"WORK", "SCANNED/S", "LEASE/S", "READS/S", "WRITES/S", "EVENTS/S", "READ/S", "WRITTEN/S", "WATCHED/S"}, titles...),
+			each(entries, func(e *adminpb.TopEntry) []string { return trafficRow(e.Traffic, resp.Total, last(e)...) }))
 	}
 	if len(resp.Prefixes)+len(resp.Clients) > 0 {
-		table("PREFIX", resp.Prefixes, func(e *adminpb.TopEntry) string { return adminpb.KeyText(e.Key) }, trafficRow(resp.Total, resp.Total, "(total)"))
+		total := &adminpb.TopEntry{Traffic: resp.Total}
+		table([]string{"PREFIX", "RANGE", "LEADER"}, append([]*adminpb.TopEntry{total}, resp.Prefixes...), func(e *adminpb.TopEntry) []string {
+			if e == total {
+				return located("(total)", e)
+			}
+			return located(adminpb.KeyText(e.Key), e)
+		})
 		a.out.line("")
-		table("KEY", resp.Keys, topKeyText)
+		table([]string{"KEY", "RANGE", "LEADER"}, resp.Keys, func(e *adminpb.TopEntry) []string { return located(topKeyText(e), e) })
 		a.out.line("")
-		table("CLIENT", resp.Clients, func(e *adminpb.TopEntry) string { return clientText(e.Address, e.User) })
+		table([]string{"CLIENT"}, resp.Clients, func(e *adminpb.TopEntry) []string { return []string{clientText(e.Address, e.User)} })
 	} else {
 		a.out.line("No such traffic in the last %d s.", r.WindowSeconds)
 	}

@@ -46,7 +46,7 @@ func (statsAdmin) Usage(_ context.Context, r *adminpb.UsageRequest) (*adminpb.Us
 // Top names the order in a warning.
 func (statsAdmin) Top(_ context.Context, r *adminpb.TopRequest) (*adminpb.TopResponse, error) {
 	load := &adminpb.Traffic{Reads: 1234.4, Writes: 0.5, WriteBytes: 20 << 10, Work: 2000, ScannedKeys: 777}
-	keys := []*adminpb.TopEntry{{Key: []byte("/a/" + hostile), IsRange: true, Traffic: load}}
+	keys := []*adminpb.TopEntry{{Key: []byte("/a/" + hostile), IsRange: true, Traffic: load, RangeId: 7, Ranges: 3, Leader: "n1"}}
 	clients := []*adminpb.TopEntry{{Address: "10.0.0.1", User: hostile, Traffic: load}, {Address: hostile, Traffic: load}}
 	failures := []*adminpb.Failure{{Address: "10.0.0.2", User: "alice", Method: hostile, Reason: "permission denied", PerSecond: 20}}
 	servers := append([]*adminpb.ServerAnswer{{Error: r.Order.String()}}, deadNode...)
@@ -92,7 +92,7 @@ func TestUsageTopAndEvents(t *testing.T) {
 		{"top -o json", 0, []string{`"reason": "permission denied", "per_second": 20`}},
 		{"usage a b", exitUsage, nil},
 		{"usage --depth -1", exitUsage, nil},
-		{"top", 0, []string{"ORDER_WORK", `100% 777 0 1234 0.5 0 0 B 20 KiB 0 B "/a/\x1b[2J\n" (range)`, `10.0.0.1 user "\x1b[2J\n"`, "does not answer"}},
+		{"top", 0, []string{"ORDER_WORK", `100% 777 0 1234 0.5 0 0 B 20 KiB 0 B "/a/\x1b[2J\n" (range) 7 (+2) n1`, `10.0.0.1 user "\x1b[2J\n"`, "does not answer"}},
 		{"top -o json --sort writes", 0, []string{`"writes_per_second": 0.5`, `"is_range": true`}},
 		{"top -o json", 0, []string{"ORDER_TOTAL", `"work_per_second": 2000`}},
 		{"top -o json --sort work", 0, []string{"ORDER_WORK"}},

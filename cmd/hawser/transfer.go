@@ -11,28 +11,29 @@ import (
 )
 
 func transferLeaderCommand(e env) *cobra.Command {
-	return &cobra.Command{
+	cmd := &cobra.Command{
 		Use:   "transfer-leader ID NODE",
 		Short: "Transfer the leadership of a range to a node",
 		Long: `Transfers the leadership of range ID to NODE, a name or ID from "hawser node list".
 Clients see no errors. The cluster balances leaders automatically and may move this one again.`,
-		Args: cobra.ExactArgs(2),
-		RunE: e.transferLeader,
 	}
+	key := e.addRangeKey(cmd, keyInsteadOfID, cobra.ExactArgs(2))
+	cmd.RunE = func(cmd *cobra.Command, args []string) error { return e.transferLeader(cmd, key, args) }
+	return cmd
 }
 
 // transferLeader is `range transfer-leader`.
-func (e env) transferLeader(cmd *cobra.Command, args []string) error {
-	id, err := parseRangeID(args[0])
+func (e env) transferLeader(cmd *cobra.Command, key *rangeKey, args []string) error {
+	id, names, err := key.rangeID(cmd.Context(), args)
 	if err != nil {
 		return err
 	}
-	to, err := e.nodes(cmd.Context(), args[1])
+	to, err := e.nodes(cmd.Context(), names[0])
 	if err != nil {
 		return err
 	}
 	return show(cmd.Context(), e, (*admin).TransferLeader, &adminpb.TransferLeaderRequest{RangeId: id, NodeId: to[0]}, func(*adminpb.TransferLeaderResponse) {
-		e.out.line("node %s leads range %d", printable(args[1]), id)
+		e.out.line("node %s leads range %d", printable(names[0]), id)
 	})
 }
 

@@ -45,21 +45,15 @@ func explainArguments(cmd *cobra.Command) {
 	}
 }
 
-// rootUsage describes the commands and the server's flags: all of them, or those of everyday use.
+// rootUsage describes the commands, and the server's flags: all of them, or those of everyday use.
 func rootUsage(root *cobra.Command, all bool) string {
-	const everydayGroups = 3 // They come first.
 	text := "Usage:\n  hawser [flags]\n  hawser COMMAND [flags]\n  hawser --version\n"
-	for i, group := range root.Groups() {
-		lines, names := "", []string{}
+	for _, group := range root.Groups() {
+		text += "\n" + group.Title + ":\n"
 		for _, cmd := range root.Commands() {
 			if cmd.GroupID == group.ID {
-				lines, names = lines+fmt.Sprintf("  %-12s %s\n", cmd.Name(), cmd.Short), append(names, cmd.Name())
+				text += fmt.Sprintf("  %-12s %s\n", cmd.Name(), cmd.Short)
 			}
-		}
-		if all || i < everydayGroups {
-			text += "\n" + group.Title + ":\n" + lines
-		} else {
-			text += "\n" + group.Title + ": " + strings.Join(names, ", ") + "\n"
 		}
 	}
 	return text + config.Usage(all) + "\nRun \"hawser COMMAND --help\" for the flags of a command, and \"hawser --help-all\" for all flags of the server.\n"

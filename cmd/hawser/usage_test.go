@@ -34,19 +34,19 @@ func TestSingleDashFlagsAndTheirValues(t *testing.T) {
 	}
 }
 
-func TestHelpDescribesEverydayCommandsAndNamesTheRest(t *testing.T) {
+func TestHelpDescribesEveryCommand(t *testing.T) {
 	_, short, _ := execute(t, "", "--help")
-	for _, want := range []string{"\nSet up a cluster:\n  cert ", "\n  undo ", "\nPlace data: job, range, rebalance, rule\n", "\n  --data-dir ", `"hawser --help-all"`} {
+	for _, want := range []string{"\nSet up a cluster:\n  cert ", "\n  undo ", "\nPlace data:\n  job ", "\n  --data-dir ", `"hawser --help-all"`} {
 		if !strings.Contains(short, want) {
 			t.Errorf("no %q in:\n%s", want, short)
 		}
 	}
-	if lines := strings.Count(short, "\n"); lines > 75 || strings.Contains(short, "--max-txn-ops") {
+	if lines := strings.Count(short, "\n"); lines > 100 || strings.Contains(short, "--max-txn-ops") {
 		t.Errorf("the help has %d lines, or a rare flag:\n%s", lines, short)
 	}
 	code, all, _ := execute(t, "", "--help-all")
 	for _, cmd := range new(app).rootCommand().Commands() {
-		if code != 0 || !strings.Contains(short, " "+cmd.Name()) || !strings.Contains(all, cmd.Short) {
+		if code != 0 || !strings.Contains(short, cmd.Short) || !strings.Contains(all, cmd.Short) {
 			t.Errorf("a help lacks the command %s (exit code %d)", cmd.Name(), code)
 		}
 	}

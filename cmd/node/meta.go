@@ -27,6 +27,8 @@ func (c *Core) openPlacement() (*placement.Service, error) {
 	sc.Replicas = c.founding.ReplicaTarget(c.cfg.Replicas)
 	sc.FirstVersion = func() placementpb.Version { return c.Admission.LowestVersion() }
 	sc.AskedReplicas = c.cfg.Replicas
+	sc.Decided = func(job *placementpb.PlacementJob) { c.events.Decided(job) }
+	sc.RebalanceEnded = func(stoppedBy string) { c.events.RebalanceEnded(stoppedBy) }
 	if c.founding.Joined == nil {
 		sc.Bootstrap = c.founding.FirstRanges(self.clusterID, c.cfg.Boundaries)
 	}

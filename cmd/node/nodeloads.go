@@ -18,7 +18,7 @@ func (c *Core) NodeLoad() *placementpb.NodeLoad {
 		r.WriteLoad = float32(c.Statistics.Gauge.WriteLoad(r.RangeId))
 	}
 	return &placementpb.NodeLoad{
-		Utilization: utilizationOf(c), LaggingSubscribers: subscribers,
+		Utilization: utilizationOf(c), LaggingSubscribers: subscribers, DiskGrowth: c.diskTrend.Growth(),
 		DiskFreeKnown: unreadable == nil, DiskStalled: c.pulse.Stalled(), ClockSkewMs: new(c.clock.Skew().Milliseconds()),
 		CatchingUp: behind, LaggingRanges: lagging, Unreported: unreportedReplicaSets(c),
 		StalledReplicas: stalledReplicas(c), CorruptReplicas: c.Ranges.Eraser.Corrupt(), Fence: c.Placement.Fence(),

@@ -4,16 +4,18 @@ import (
 	"context"
 
 	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/capacity/diskspace"
 	"github.com/hawser-kv/hawser/proxy/quota"
 	"github.com/hawser-kv/hawser/range/compactor"
 	"github.com/hawser-kv/hawser/range/engine"
 )
 
-// diskSpace limits and frees the node's disk space.
+// diskSpace limits, frees and follows the node's disk space.
 type diskSpace struct {
 	// Quota bounds the bytes in use, and reclaimer frees the space of garbage.
 	Quota     *quota.Node
 	reclaimer *compactor.DiskReclaimer
+	diskTrend diskspace.Trend
 }
 
 func (c *Core) newDiskSpace() *diskSpace {
@@ -58,4 +60,13 @@ func quotaSize(c *Core) engine.Size {
 	s.InUse = c.Statistics.Compression().Expand(s.InUse)
 	s.Total = max(s.Total, s.InUse)
 	return s
+}
+
+// startDiskTrend samples the free space, for the disk's growth.
+func startDiskTrend(g *background.Group, c *Core) {
+	g.Every(diskspace.TrendInterval, func(t *background.Task) {
+		if free, err := freeForData(c); err == nil {
+			c.diskTrend.Observe(t.Now(), free)
+		}
+	})
 }

@@ -85,6 +85,7 @@ func (c *Core) StartMemberTasks(g *background.Group) {
 		t.Sleep(background.Forever)
 	})
 	enforceQuota(c, g)
+	startDiskTrend(g, c)
 	c.events.Start(g)
 	c.Leaders.Start(g)
 	c.pulse.Start(g)

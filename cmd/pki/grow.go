@@ -37,7 +37,7 @@ func (d *Directory) growFromOne(shared settings, peerURLs []string) (changes []c
 		if s[peerURLKey].Value != first || slices.ContainsFunc([]string{"join", "initial-cluster", "discovery-srv", "discovery-endpoints"}, knowsOthers) {
 			continue
 		}
-		text, err := withSetting(path, "join", join)
+		text, err := withSettings(path, "join", join)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -49,13 +49,14 @@ func (d *Directory) growFromOne(shared settings, peerURLs []string) (changes []c
 		changed = append(changed, Node{Name: server, Hosts: []string{peerURL.Hostname()}})
 	}
 	path := filepath.Join(d.operator, settingsFile)
-	text, err := withSetting(path, "join", join)
+	text, err := withSettings(path, "join", join)
 	shared["join"] = yaml.Node{Kind: yaml.ScalarNode, Value: join}
 	return append(changes, change{path, text}), changed, err
 }
 
-// withSetting returns a file of settings with one value set. It keeps the order of the others, and the comments.
-func withSetting(path, key, value string) ([]byte, error) {
+// withSettings returns a file of settings with some keys set, each followed by its value. It keeps the order of the
+// others, and the comments.
+func withSettings(path string, keysAndValues ...string) ([]byte, error) {
 	text, err := textfile.Read(path, maxFileBytes)
 	if err != nil {
 		return nil, err
@@ -64,13 +65,18 @@ func withSetting(path, key, value string) ([]byte, error) {
 	if err := yaml.Unmarshal(text, &document); err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
-	pairs := document.Content[0] // readSettings has found a mapping.
-	for i := 0; i < len(pairs.Content); i += 2 {
-		if pairs.Content[i].Value == key {
-			pairs.Content[i+1].SetString(value)
-			return yaml.Marshal(&document)
+	for pair := range slices.Chunk(keysAndValues, 2) {
+		setValue(document.Content[0], pair[0], pair[1]) // readSettings has found a mapping.
+	}
+	return yaml.Marshal(&document)
+}
+
+func setValue(mapping *yaml.Node, key, value string) {
+	for i := 0; i < len(mapping.Content); i += 2 {
+		if mapping.Content[i].Value == key {
+			mapping.Content[i+1].SetString(value)
+			return
 		}
 	}
-	pairs.Content = append(pairs.Content, &yaml.Node{Kind: yaml.ScalarNode, Value: key}, &yaml.Node{Kind: yaml.ScalarNode, Value: value})
-	return yaml.Marshal(&document)
+	mapping.Content = append(mapping.Content, &yaml.Node{Kind: yaml.ScalarNode, Value: key}, &yaml.Node{Kind: yaml.ScalarNode, Value: value})
 }

@@ -346,7 +346,7 @@ func (o *Operator) ruleOnCancel(jobID string, found *findings) ruling {
 	case kind == placementpb.PlacementJob_KIND_DRAIN:
 		return o.ruleOnUndrain(job.NodeId)
 	case kind == placementpb.PlacementJob_KIND_REBALANCE:
-		o.view.setRebalance(rebalance{outcome: outcomeCancelled})
+		o.view.setRebalance(rebalance{outcome: outcomeCancelled, stoppedBy: "it was cancelled"})
 		return ruling{changed: true}
 	case kind == placementpb.PlacementJob_KIND_REPAIR:
 		return rejection(outcomeImpossible, "a repair would begin again; to stop it, run `hawser cluster set repair-after=off`")

@@ -90,6 +90,7 @@ func (r *reconciler) forget(x *rangeEntry) {
 func (r *reconciler) orderMove(x *rangeEntry, o planner.Order) {
 	row := r.table.edit(x)
 	row.order, row.cause, row.abort, row.cancelled = &o, o.Cause, false, false
+	r.view.announce(placementpb.PlacementJob_KIND_MOVE, x.id(), o)
 	g, load := x.group(false), x.figures.at(r.view.now).load
 	r.account(func() { r.view.layout.Order(&g, load) })
 	r.enqueue(x)

@@ -143,14 +143,18 @@ func (p *scheduler) valid(s *snapshot, a planner.Action) bool {
 func (p *scheduler) start(x *rangeEntry, a planner.Action) {
 	switch a.Kind {
 	case placementpb.PlacementJob_KIND_SPLIT:
-		p.orderSplit(x, a.Split)
+		if p.orderSplit(x, a.Split); x.splitOrders.count == 1 { // Later orders repeat the first.
+			p.view.announce(a.Kind, x.id(), a.Order)
+		}
 	case planner.KindGoal:
 		row := p.table.edit(x)
 		if row.goal = a.Goal; a.Goal.IsByLoad() {
 			row.bytesAtSpread = row.figures.bytes
 		}
 	case placementpb.PlacementJob_KIND_MERGE:
-		p.host.StartMerge(x.id())
+		if p.host.StartMerge(x.id()) {
+			p.view.announce(a.Kind, x.id(), a.Order)
+		}
 	case placementpb.PlacementJob_KIND_MOVE:
 		p.table.edit(x).loadAtMove = a.Load
 		p.reconciler.orderMove(x, a.Order)

@@ -51,7 +51,7 @@ type view struct {
 // rebalance is the state of the newest request to rebalance.
 type rebalance struct {
 	outcome placementpb.PlacementOutcome
-	// stoppedBy is the obstacle, if the outcome is outcomeImpossible.
+	// stoppedBy says why it has ended before it was complete.
 	stoppedBy string
 	// remaining is the newest forecast, or nil.
 	remaining *placementpb.PlacementJob
@@ -59,9 +59,20 @@ type rebalance struct {
 
 func (v *view) rebalancing() bool { return v.rebalance.outcome == outcomePending }
 
+// setRebalance begins or ends a rebalance.
 func (v *view) setRebalance(r rebalance) {
+	if v.rebalancing() && r.outcome != outcomePending && v.cfg.RebalanceEnded != nil {
+		v.cfg.RebalanceEnded(r.stoppedBy)
+	}
 	v.rebalance = r
 	v.changes++
+}
+
+// announce tells Config.Decided of an order for a range.
+func (v *view) announce(kind placementpb.PlacementJob_Kind, rangeID uint64, o planner.Order) {
+	if v.cfg.Decided != nil {
+		v.cfg.Decided(&placementpb.PlacementJob{Kind: kind, RangeId: rangeID, NodeId: o.From, TargetNodeId: o.To, Reason: o.Reason, Detail: o.Detail})
+	}
 }
 
 func (v *view) settings() *placementpb.Settings {

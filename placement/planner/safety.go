@@ -16,9 +16,9 @@ func (s Survival) Least(other Survival) Survival {
 	return Survival{min(s.Nodes, other.Nodes), min(s.Zones, other.Zones)}
 }
 
-// survivalOf returns the survival of a group with so many voters, of which those in some zones work. A member without a zone
+// SurvivalOf returns the survival of a group with so many voters, of which those in some zones work. A member without a zone
 // may be in any, so it fails with the first.
-func survivalOf(zones []string, voters int) Survival {
+func SurvivalOf(zones []string, voters int) Survival {
 	spare := len(zones) - (voters/2 + 1)
 	var sizes []int
 	unknown := 0
@@ -69,7 +69,7 @@ func (l Layout) SurvivalAfter(g *Group, from uint64, to *Member) Survival {
 	if to != nil {
 		zones, voters = append(zones, to.Zone), voters+1
 	}
-	return survivalOf(zones, voters)
+	return SurvivalOf(zones, voters)
 }
 
 // Reachable returns the best survival that the members allow the ranges of a layout.
@@ -87,7 +87,7 @@ func (l Layout) Reachable() Survival {
 		at := slices.Index(available, zone)
 		available, chosen = slices.Delete(available, at, at+1), append(chosen, zone)
 	}
-	return survivalOf(chosen, len(chosen))
+	return SurvivalOf(chosen, len(chosen))
 }
 
 // Hazards is a set of ways in which a step does harm.

@@ -48,7 +48,7 @@ func TestSurvival(t *testing.T) {
 		for i := range zones {
 			zones[i] = strings.Trim(zones[i], "-")
 		}
-		if got := survivalOf(zones, len(zones)); got != want {
+		if got := SurvivalOf(zones, len(zones)); got != want {
 			t.Errorf("%s survives %+v, want %+v", letters, got, want)
 		}
 	}

@@ -192,7 +192,7 @@ func (v *clusterView) nodeStatuses() (nodes []*adminpb.NodeStatus) {
 		store := v.store(m.NodeId)
 		n.UnfitReason = store.GetUnfitReason()
 		if store != nil && v.sized() {
-			n.Bytes, n.WritesPerSecond = &store.Bytes, &store.WritesPerSecond
+			n.Bytes, n.WritesPerSecond, n.IncomingBytes = &store.Bytes, &store.WritesPerSecond, &store.IncomingBytes
 		}
 		if u := v.loads[m.NodeId].GetUtilization(); u != nil {
 			peak := load.PeakOf(u)

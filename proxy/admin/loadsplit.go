@@ -18,7 +18,7 @@ const (
 	loadSplitTimeout = time.Minute
 )
 
-// splitByLoad has the planner split a range where its load is halved, and waits for that. The boundary becomes an operator's.
+// splitByLoad has the planner split a range where its load is halved, and waits for that.
 func (s *rangeService) splitByLoad(ctx context.Context, id uint64) (*adminpb.SplitRangeResponse, error) {
 	if id == 0 {
 		return nil, status.Error(codes.InvalidArgument, "hawser: by_load needs a range_id")
@@ -48,7 +48,7 @@ func (s *rangeService) splitByLoad(ctx context.Context, id uint64) (*adminpb.Spl
 			if left == nil || len(left.End) == 0 || !before.Span().Contains(left.End) {
 				return nil, status.Errorf(codes.FailedPrecondition, "hawser: range %d was merged meanwhile; try again", id)
 			}
-			return &adminpb.SplitRangeResponse{Left: left, Right: d.Lookup(left.End)}, s.pin(ctx, left.End)
+			return &adminpb.SplitRangeResponse{Left: left, Right: d.Lookup(left.End)}, nil
 		}
 		if progress.State == adminpb.JobProgress_STATE_CANCELLED {
 			return nil, status.Error(codes.FailedPrecondition, "hawser: the split was cancelled")

@@ -29,11 +29,15 @@ func (s *nodeService) ListNodes(ctx context.Context, _ *adminpb.ListNodesRequest
 	resp := &adminpb.ListNodesResponse{}
 	for _, m := range s.members.List().GetNodes() {
 		load := loads[m.NodeId]
-		resp.Nodes = append(resp.Nodes, &adminpb.NodeInfo{
+		n := &adminpb.NodeInfo{
 			NodeId: m.NodeId, Name: m.Name, PeerUrls: m.PeerUrls, ClientUrls: m.ClientUrls, Version: m.Version,
 			Replicas: replicas[m.NodeId], Zone: m.Zone, Role: roleWord(m.Role), Draining: m.Draining, Labels: placementpb.FormatLabels(m.AllLabels()),
 			Alive: load != nil, Leaders: uint64(len(load.GetLeads())), DiskUsed: load.GetDiskUsed(), DiskFree: load.GetDiskFree(),
-		})
+		}
+		if load != nil {
+			n.DiskGrowth = load.DiskGrowth
+		}
+		resp.Nodes = append(resp.Nodes, n)
 	}
 	return resp, nil
 }

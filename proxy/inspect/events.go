@@ -38,10 +38,11 @@ const (
 	split      = "split"
 	merge      = "merge"
 	move       = "move"
+	rebalance  = "rebalance"
 )
 
 // EventKinds lists the kinds of events.
-var EventKinds = []string{start, stop, election, memberLost, memberBack, membership, upgrade, alarm, setting, tenantMove, split, merge, move}
+var EventKinds = []string{start, stop, election, memberLost, memberBack, membership, upgrade, alarm, setting, tenantMove, split, merge, move, rebalance}
 
 const (
 	// MaxListedEvents is the highest limit of a request.

@@ -23,6 +23,8 @@ type clusterState struct {
 	moving map[uint64]string
 	// departures has those of the tenants that have one, by id.
 	departures map[uint64]*placementpb.TenantDeparture
+	// drained says of each draining member whether it has no replica left.
+	drained map[uint64]bool
 }
 
 // note logs an event.
@@ -72,6 +74,7 @@ func (l *EventLog) Cut(cut *placementpb.Cut) {
 		note = func(string, uint64, string, ...any) {}
 	}
 	known.noteRanges(note, cut)
+	known.noteDrains(note)
 	if cut.First {
 		l.mu.subscribed = l.cfg.Now()
 	}

@@ -46,6 +46,7 @@ func TestGuides(t *testing.T) {
 	delete(r.unread, "undo") // TestUndoGuide has it.
 	// The tests of the recipes have these.
 	delete(r.unread, "sites")
+	delete(r.unread, "hot-prefix")
 	for _, block := range runbook.Section(t, "operations", "Change all addresses") {
 		r.take("operations", block)
 	}
@@ -215,7 +216,7 @@ func (r *reader) moveTenant() {
 }
 
 func (r *reader) changeMembers() {
-	withID := regexp.MustCompile(`\b(NEW_)?ID\b`).ReplaceAllString
+	withID := regexp.MustCompile(`\bNEW_ID\b`).ReplaceAllString
 	idOf := func(name string) string { return r.run("etcdctl member list", `(\w+), \w+, `+name+`,`) }
 	join := func(name, announce string) {
 		members := r.await(announce, `ETCD_INITIAL_CLUSTER="(.*?)"`)
@@ -233,16 +234,15 @@ func (r *reader) changeMembers() {
 	r.run("for i in 1 2 3 4; do head -c 750000 /dev/urandom | base64 | etcdctl put /blob/$i; done; hawser range split /blob/{2,3,4}", "")
 	r.run(r.take("operations", "hawser rebalance"), "replicas")
 	r.await("hawser rebalance; hawser cluster status", `\nn4 +- +up +voter +[1-9]`)
-	r.run(withID(r.take("operations", "node drain"), idOf("n4")), "holds no ranges.*removed")
+	r.run(r.take("operations", "node drain"), `\nn4 +[1-9]\d* \w+ +0 B\n.*Removed node n4`)
 	r.kill("n4")
 	r.awaitHealth()
 
-	lost := idOf("n3")
 	r.kill("n3")
 	r.run("rm -r n3.hawser", "")
 	// Either change can be rejected while the survivors elect leaders.
 	remove, add, _ := strings.Cut(r.take("operations", "member add n3"), "etcdctl member add")
-	r.await(withID(remove, lost), "removed")
+	r.await("HAWSER_DIR= "+remove, "Removed node n3") // These steps are for a cluster without that directory.
 	join("n3", "etcdctl member add"+add)
 }
 
