@@ -122,6 +122,34 @@ func TestNodeLabelSetsAndRemoves(t *testing.T) {
 	}
 }
 
+// labelledPods is a StatefulSet of two members, of which the first has the label pool=a.
+type labelledPods struct{ *scriptedRules }
+
+func (labelledPods) ListNodes(context.Context, *adminpb.ListNodesRequest) (*adminpb.ListNodesResponse, error) {
+	return &adminpb.ListNodesResponse{Nodes: []*adminpb.NodeInfo{
+		{NodeId: 1, PeerUrls: []string{"http://db-0.peers:2380"}}, {NodeId: 2, PeerUrls: []string{"http://db-1.peers:2380"}},
+	}}, nil
+}
+
+func (labelledPods) ClusterStatus(context.Context, *adminpb.ClusterStatusRequest) (*adminpb.ClusterStatusResponse, error) {
+	return &adminpb.ClusterStatusResponse{Quorum: true, Nodes: []*adminpb.NodeStatus{
+		{NodeId: 1, Role: "voter", Alive: true, Labels: []string{"pool=a"}}, {NodeId: 2, Role: "voter", Alive: true},
+	}}, nil
+}
+
+func TestHookSetsOnlyTheLabelsThatAreMissing(t *testing.T) {
+	s := labelledPods{&scriptedRules{fakeAdmin: newFakeAdmin()}}
+	addr := listen(t, func(g *grpc.Server) { adminpb.RegisterAdminServer(g, s) })
+	succeeds(t, "statefulset reconcile --name=db --domain=peers --replicas=2 --label=0:pool=a --label=2:pool=c --endpoints="+addr)
+	if s.request != nil {
+		t.Errorf("needless: %v", s.request)
+	}
+	succeeds(t, "statefulset reconcile --name=db --domain=peers --replicas=2 --label=1:pool=b --endpoints="+addr)
+	if want := (&adminpb.LabelNodeRequest{NodeId: 2, Set: []string{"pool=b"}}); !proto.Equal(s.request, want) {
+		t.Errorf("got %v", s.request)
+	}
+}
+
 func TestInitWritesLabels(t *testing.T) {
 	t.Chdir(t.TempDir())
 	refuses(t, "init . n1=10.0.0.1 --label n2:a=b", "none of the given nodes")

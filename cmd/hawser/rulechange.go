@@ -174,7 +174,11 @@ func (c *ruleChange) wait(ctx context.Context, prefix []byte) (last *adminpb.Rul
 			advanced = time.Now()
 		}
 		last = s
-		meter.update(time.Now(), &adminpb.PlannerJob{Id: "rule " + s.Rule.GetName(), RemainingBytes: s.PendingBytes, RemainingRanges: s.PendingRanges, Blocked: s.Broken})
+		if s.PendingRanges > 0 {
+			meter.update(time.Now(), &adminpb.PlannerJob{Id: "rule " + s.Rule.GetName(), RemainingBytes: s.PendingBytes, RemainingRanges: s.PendingRanges, Blocked: s.Broken})
+		} else if s.Broken != "" {
+			meter.notify("blocked: " + printable(s.Broken))
+		}
 		return nil
 	}
 	_, err := c.conn.poll(ctx, c.retryFor, meter, send, func() bool {
