@@ -57,6 +57,20 @@ func wantBoundaries(t *testing.T, after string, n *testcluster.Node, want string
 	}
 }
 
+// recoverAlone starts a cluster of one node from the directories of a stopped one.
+func recoverAlone(t *testing.T, stopped *hawser) *testcluster.Node {
+	t.Helper()
+	var dirs []string
+	for _, n := range stopped.Nodes {
+		dirs = append(dirs, n.Dir())
+	}
+	recovered, plan := newHawser(t, 1, 0), must(datadir.PlanRecovery(t.Context(), dirs, recovery.Options{}))(t)
+	cfg := recovered.restoreConfig(0)
+	must(plan.Apply(t.Context(), must(cfg.Target())(t)))(t)
+	check(t, plan.Close())
+	return recovered.start().Nodes[0]
+}
+
 func TestManualBoundariesSurviveRestoreRecoveryAndForce(t *testing.T) {
 	t.Parallel()
 	ctx, dir := t.Context(), t.TempDir()
@@ -99,14 +113,41 @@ func TestManualBoundariesSurviveRestoreRecoveryAndForce(t *testing.T) {
 	wantBoundaries(t, "three splits", survivor, "b! f! h j")
 	restored.Each(func(n *testcluster.Node) { n.Kill() })
 
-	recovered := newHawser(t, 1, 0)
-	plan := must(datadir.PlanRecovery(ctx, []string{restored.Nodes[0].Dir(), restored.Nodes[1].Dir(), restored.Nodes[2].Dir()}, recovery.Options{}))(t)
-	cfg := recovered.restoreConfig(0)
-	must(plan.Apply(ctx, must(cfg.Target())(t)))(t)
-	check(t, plan.Close())
-	wantKept("a recovery", recovered.start().Nodes[0], "b! f! j!")
+	wantKept("a recovery", recoverAlone(t, restored), "b! f! j!")
 
 	survivor.Reconfigure(func(c *config.Config) { c.ForceNewCluster, c.ElectionTimeout = true, 5*c.HeartbeatInterval })
 	survivor.Restart()
 	wantKept("--force-new-cluster", survivor, "b! f! j!")
+}
+
+func TestRulesSurviveOnNodesWithoutTheirLabels(t *testing.T) {
+	t.Parallel()
+	ctx, dir, east := t.Context(), t.TempDir(), []string{"zone=east"}
+	source := startCluster(t, 3, testcluster.Options{Configure: func(c *config.Config) { c.Zone = "east" }}).Nodes[0]
+	must(source.Client().Put(ctx, "/e/1", "v"))(t)
+	create(t, dir, source, online.First)
+	rules := []*adminpb.PlacementRule{{Name: "default", Replicas: 3, Leader: east}, {Name: "events", Prefix: []byte("/e/"), Replicas: 3, Require: east}}
+	for _, rule := range rules {
+		must(placementOf(source).SetRule(ctx, &adminpb.SetRuleRequest{Rule: rule}))(t)
+	}
+	create(t, dir, source, "")
+
+	wantKept := func(after string, n *testcluster.Node) {
+		t.Helper()
+		wantBoundaries(t, after, n, "/e/ /e0")
+		var got []*adminpb.RuleStatus
+		testcluster.Wait(t, func() string { return fmt.Sprint("a broken rule after ", after, ": ", got) }, func() bool {
+			got = must(placementOf(n).ListRules(ctx, &adminpb.ListRulesRequest{}))(t).Rules
+			return len(got) == 2 && got[1].Broken != ""
+		})
+		if !slices.Equal(got[0].Rule.Leader, east) || !proto.Equal(got[1].Rule, rules[1]) {
+			t.Fatalf("after %s, the rules are %v", after, got)
+		}
+		must(n.Client().Txn(ctx).Then(clientv3.OpPut("/a", after), clientv3.OpPut("/e/2", after)).Commit())(t)
+	}
+	restored := newHawser(t, 3, 0)
+	restored.restorePoint(find(t, dir, archive.Selector{}))
+	wantKept("a restore", restored.start().Nodes[0])
+	restored.Each(func(n *testcluster.Node) { n.Kill() })
+	wantKept("a recovery", recoverAlone(t, restored))
 }
