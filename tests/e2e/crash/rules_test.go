@@ -91,6 +91,7 @@ func TestARuleHoldsThroughTheLifeOfACluster(t *testing.T) {
 		cli.expect(0, "Changed the labels", "node label "+name+" pool=events")
 	}
 	cli.expect(7, "needs 5 nodes", set+" --replicas 5")
+	cli.expect(7, "leaders", set+" --leader zone=nowhere")
 	cli.expect(11, "--allow-fewer-failures", set+" --replicas 2")
 	cli.expect(11, "--allow-single-copy", set+" --replicas 1 --allow-fewer-failures")
 	cli.expect(0, "Without --dry-run, this is refused", set+" --replicas 2 --dry-run")

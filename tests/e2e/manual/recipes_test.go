@@ -18,6 +18,7 @@ func TestThirdSiteRecipe(t *testing.T) {
 	const healthy = `Health +healthy.*Survives +2 node failures`
 	r.await(". production/operator/env; hawser cluster status", healthy)
 	r.run("hawser range split /2; hawser cluster status", `\nn5 +third `)
+	r.run(r.take("sites", "hawser rule set"), "The ranges obey rule default")
 
 	for i, nodes := range [][]string{{"n1", "n2"}, {"n3", "n4"}, {"n5"}} {
 		r.kill(nodes...)
