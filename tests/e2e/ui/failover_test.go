@@ -1,48 +1,50 @@
 package ui
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
-	"github.com/chromedp/chromedp"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/tests/support/processes"
 )
 
-// recordSizes shortens the page's pause between refreshes, and keeps every size of the data that it shows.
-const recordSizes = `{
-	window.sizes = new Set();
-	const record = () => document.querySelectorAll('#data strong, #nodes td:nth-child(12)').forEach((e) => window.sizes.add(e.textContent));
-	new MutationObserver(record).observe(document.querySelector('main'), { subtree: true, childList: true, characterData: true });
-	const wait = setTimeout;
-	window.setTimeout = (call, ms) => wait(call, ms === 2000 ? 100 : ms);
-}`
-
-func TestTheSizeIsRightOrUnknownDuringAFailover(t *testing.T) {
-	cluster, ctx := startCluster(t), t.Context()
-	c := cluster.Client(t)
+// A range is normally reported to a new sequencer within a second. This one is not, because its only replica was on the old one.
+func TestTheSizeIsUnknownAfterAFailoverUntilAllRangesAreReported(t *testing.T) {
+	cluster, ctx := startCluster(t, "--replicas=1"), t.Context()
+	c, admin := cluster.Client(t), adminOf(t, cluster)
 	must(t)(c.Put(ctx, "key", strings.Repeat("x", 1<<20)))
-	status, err := c.Status(ctx, cluster.Members[0].ClientURL())
-	must(t)(nil, err)
-	members, err := c.MemberList(ctx)
-	must(t)(nil, err)
-	var sequencer int
-	for _, m := range members.Members {
-		if m.ID == status.Leader {
-			sequencer = int(m.Name[1] - '1')
+	var holder int
+	change(t, func() error {
+		st, err := admin.ClusterStatus(ctx, &adminpb.ClusterStatusRequest{})
+		if err != nil {
+			return err
 		}
-	}
-	p := newPage(t)
-	p.open(cluster.Members[(sequencer+1)%3])
+		member := func(id uint64) int {
+			name := st.Nodes[slices.IndexFunc(st.Nodes, func(n *adminpb.NodeStatus) bool { return n.NodeId == id })].Name
+			return slices.IndexFunc(cluster.Members, func(m *processes.Member) bool { return m.Name == name })
+		}
+		holders := slices.DeleteFunc(slices.Clone(st.Nodes), func(n *adminpb.NodeStatus) bool { return n.Replicas == 0 })
+		if len(holders) > 1 || st.SequencerNodeId == 0 {
+			return status.Error(codes.Unavailable, "the cluster has not settled")
+		}
+		holder = member(holders[0].NodeId)
+		_, err = cluster.Client(t, cluster.Members[member(st.SequencerNodeId)]).MoveLeader(ctx, holders[0].NodeId)
+		return err
+	})
+	p, server := newPage(t), cluster.Members[holder]
+	p.open(cluster.Members[(holder+1)%3])
 	p.await(shows("#data", "1.0 MiB"))
-	p.run(recordSizes)
-	p.reloadPanels()
-	cluster.Members[sequencer].Kill()
-	p.await(shows("#nodes tr.down", cluster.Members[sequencer].Name) + "&&" + shows("#nodes tr:not(.down)", "sequencer") + "&&" + shows("#data", "1.0 MiB"))
-	sizes, err := chromedp.Run(p.ctx, chromedp.Evaluate[[]string](`[...window.sizes]`))
-	must(t)(nil, err)
-	t.Logf("the page has shown the sizes %q", sizes)
-	for _, size := range sizes {
-		if size != "1.0 MiB" && size != "Unknown" && size != "–" {
-			t.Errorf("%q is wrong", size)
-		}
+
+	server.Kill()
+	p.await(shows("#nodes tr.down", server.Name) + "&&" + shows("#nodes tr:not(.down)", "sequencer") + "&&" + shows("#jobs", "No jobs"))
+	if !p.holds(shows("#data", "Unknown") + "&&" + shows("#summary .notice", "until every range has been reported") + "&& !" + shows("#nodes td", "0 B")) {
+		t.Errorf("the page claims to know the size:\n%s", p.text())
 	}
+	p.screenshot("failover")
+	must(t)(nil, server.Start())
+	p.await(shows("#data", "1.0 MiB"))
 }
