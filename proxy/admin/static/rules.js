@@ -4,7 +4,7 @@ import { $, el, labelList, show, table } from './dom.js';
 import { count, distinctKeyText, plural, size } from './text.js';
 
 // showRules takes the cluster's status. Without sizes, that has the rules but none of their figures.
-export function showRules({ rules, bytes }) {
+export function showRules({ rules, bytes, settings }) {
   const known = (figure) => (bytes === undefined ? null : figure);
   const prefix = distinctKeyText(rules.map(({ rule }) => atob(rule.prefix)));
   const placement = ({ rule }) => el('div', '',
@@ -20,7 +20,7 @@ export function showRules({ rules, bytes }) {
   show($('#rules .body'), rules.length > 0 && table([
     ['Rule', ({ rule }) => el('strong', '', rule.name)],
     ['Prefix', ({ rule }) => (rule.prefix ? el('span', 'key', prefix(atob(rule.prefix))) : el('span', 'muted', 'all other keys'))],
-    ['Replicas', ({ rule }) => count(rule.replicas || null), 'number'],
+    ['Replicas', ({ rule }) => `${!rule.prefix && settings?.replicasAuto ? 'up to ' : ''}${count(rule.replicas || null)}`, 'number'],
     ['Placement', placement],
     ['Eligible nodes', (r) => count(known(r.nodes)), 'number'],
     ['Ranges', (r) => count(known(r.ranges)), 'number'],
