@@ -355,6 +355,10 @@ kube-lists: build ## a kube-apiserver lists 180 MB of one resource from a node w
 kube-quota: ## two kube-apiservers on one store, while the prefix of one is full
 	.ci/kube-migration -run '^TestKubernetesWithAFullPrefix$$' -timeout $(TEST_TIMEOUT) $(TESTFLAGS)
 
+.PHONY: kube-rules
+kube-rules: build ## rules give a kube-apiserver's events and a custom resource nodes of their own
+	HAWSER_BINARY=$(CURDIR)/bin/hawser .ci/kube-migration -run '^TestKubernetesWithNodesForBusyResources$$' -timeout $(TEST_TIMEOUT) $(TESTFLAGS)
+
 .PHONY: kube-tenants
 kube-tenants: ## three kube-apiservers as tenants of one store, each compacting by itself
 	.ci/kube-migration -run '^TestKubernetesAsThreeTenants$$' -timeout $(TEST_TIMEOUT) $(TESTFLAGS)

@@ -35,7 +35,7 @@ const (
 
 // apiServer runs a kube-apiserver on one store after another.
 type apiServer struct {
-	t                    *testing.T
+	t                    testing.TB
 	binary, dir, address string
 	client               *http.Client
 	stop                 func()
@@ -45,7 +45,7 @@ type apiServer struct {
 	accept string
 }
 
-func newAPIServer(t *testing.T, binary string) *apiServer {
+func newAPIServer(t testing.TB, binary string) *apiServer {
 	s := &apiServer{t: t, binary: binary, dir: t.TempDir(), address: ports.Loopback(t)}
 	key := must(x509.MarshalECPrivateKey(must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))(t)))(t)
 	check(t, os.WriteFile(filepath.Join(s.dir, "accounts.key"), pem.EncodeToMemory(&pem.Block{Type: "EC PRIVATE KEY", Bytes: key}), 0o600))

@@ -53,6 +53,8 @@ func TestGuides(t *testing.T) {
 	for _, block := range runbook.Section(t, "kubernetes", "kubeadm") {
 		r.take("kubernetes", block)
 	}
+	r.take("kubernetes", "rule set") // TestKubernetesWithNodesForBusyResources has this and the next.
+	r.take("kubernetes", "--etcd-servers-overrides")
 	r.take("production", "apt install")
 	r.take("monitoring", "scrape_configs")
 	r.take("security", "--peer-trusted-ca-file")

@@ -46,7 +46,7 @@ func Read(t *testing.T, patterns ...string) Blocks {
 }
 
 // Section returns the blocks below a second-level heading.
-func Section(t *testing.T, page, heading string) []string {
+func Section(t testing.TB, page, heading string) []string {
 	t.Helper()
 	_, rest, found := strings.Cut(read(t, page), "\n## "+heading+"\n")
 	if !found {
@@ -56,7 +56,7 @@ func Section(t *testing.T, page, heading string) []string {
 	return blocksOf(section)
 }
 
-func read(t *testing.T, page string) string {
+func read(t testing.TB, page string) string {
 	t.Helper()
 	text, err := os.ReadFile(docs + page + ".md")
 	if err != nil {

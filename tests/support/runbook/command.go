@@ -25,7 +25,7 @@ func Command(ctx context.Context, dir, script string) *exec.Cmd {
 }
 
 // Output runs a Command that must succeed, and returns its standard output.
-func Output(t *testing.T, cmd *exec.Cmd) string {
+func Output(t testing.TB, cmd *exec.Cmd) string {
 	t.Helper()
 	var stdout, stderr strings.Builder
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
