@@ -111,6 +111,7 @@ func (b *backend) newRouter(cfg router.Config) *router.Router {
 type alone struct{ router.Peers }
 
 func (alone) CommonLeader([]uint64) (node uint64, here bool) { return 1, true }
+func (alone) LeadsAll([]uint64) bool                         { return true }
 func (alone) Reader(uint64) (node uint64)                    { return 0 }
 
 func (alone) DelegateRevoke(_ uint64, _ int64, _ *stages.Stopwatch, done func(rangepb.WriteAnswer)) func() {

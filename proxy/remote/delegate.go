@@ -26,6 +26,11 @@ func (r *Ranges) CommonLeader(rangeIDs []uint64) (node uint64, here bool) {
 	return node, node == r.cfg.NodeID
 }
 
+// LeadsAll reports whether the replicas here lead all of the ranges.
+func (r *Ranges) LeadsAll(rangeIDs []uint64) bool {
+	return !slices.ContainsFunc(rangeIDs, func(id uint64) bool { return r.followed(id) != r.cfg.NodeID })
+}
+
 // Reader returns a node that can serve a range, or 0 if this one does. It prefers the leader,
 // which is the first to resolve a write, and avoids nodes that were slow or are busier. The
 // sequencer's node needs no query, so it has the larger head start.

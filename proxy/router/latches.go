@@ -42,19 +42,17 @@ type latchAnswer struct {
 }
 
 // latchAll takes the latches of all participants (R7). Unless this node leads them all, the first attempt
-// asks for all at once, and leaders reject a request that would have to wait. Otherwise a narrow write latches in
-// key order, in which no two make each other begin again. The others latch by age: they wait for the first
-// latch, and then for all others at once.
+// asks for all at once, which also wakes quiesced ranges side by side, and leaders reject a request that would have
+// to wait. Otherwise a narrow write latches in key order, in which no two make each other begin again.
+// The others latch by age: they wait for the first latch, and then for all others at once.
 func (x *transaction) latchAll() error {
 	c, n := &x.contention, len(x.parts)
 	c.age = cmp.Or(c.age, x.r.answered.Load()+1)
 	c.attempts++
 	first, others := x.requester(false), x.requester(true)
-	if !c.hurried && n > 1 {
-		if _, here := x.r.cfg.Peers.CommonLeader(rangeIDs(x.pieces)); !here {
-			c.hurried, first.NoWait = true, true
-			return x.latch(0, n, first)
-		}
+	if !c.hurried && n > 1 && !x.r.cfg.Peers.LeadsAll(rangeIDs(x.pieces)) {
+		c.hurried, first.NoWait = true, true
+		return x.latch(0, n, first)
 	}
 	if n == 1 || n <= orderedRanges && c.attempts <= orderedAttempts && !c.reshaped {
 		err := x.latch(0, 1, first)

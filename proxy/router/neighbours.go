@@ -69,6 +69,8 @@ type Peers interface {
 	// CommonLeader returns the node that is believed to lead all of the ranges, or 0. here says
 	// that it is this node.
 	CommonLeader(rangeIDs []uint64) (node uint64, here bool)
+	// LeadsAll reports whether this node is known to lead all of the ranges now. Nobody leads a quiesced one.
+	LeadsAll(rangeIDs []uint64) bool
 	// Reader returns a node that can serve a range, or 0 if this one does.
 	Reader(rangeID uint64) (node uint64)
 	// Overlap calls read for each of n at the same time, and returns their errors. It blocks.

@@ -71,7 +71,7 @@ type script struct {
 // leadsNone are the peers of a node that leads no range.
 type leadsNone struct{ Peers }
 
-func (leadsNone) CommonLeader([]uint64) (node uint64, here bool) { return 0, false }
+func (leadsNone) LeadsAll([]uint64) bool { return false }
 
 func beginScript(t *testing.T, d *datadriven.TestData, owner uint64) *script {
 	s := &script{latches: map[uint64]func(rangepb.LatchAnswer){}}
