@@ -15,7 +15,8 @@ func transferLeaderCommand(e env) *cobra.Command {
 		Use:   "transfer-leader ID NODE",
 		Short: "Transfer the leadership of a range to a node",
 		Long: `Transfers the leadership of range ID to NODE, a name or ID from "hawser node list".
-Clients see no errors. The cluster balances leaders automatically and may move this one again.`,
+Clients see no errors. The cluster balances leaders automatically and may move this one again.
+A node that the range's rule does not prefer is refused while a preferred one can lead.`,
 	}
 	key := e.addRangeKey(cmd, keyInsteadOfID, cobra.ExactArgs(2))
 	cmd.RunE = func(cmd *cobra.Command, args []string) error { return e.transferLeader(cmd, key, args) }
