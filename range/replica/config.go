@@ -105,6 +105,7 @@ type Round interface {
 	LowSpace() bool
 	Again()
 	Unload()
+	Doze(ticks int)
 	Reload()
 	Fail(err error)
 	FailStore(err error)

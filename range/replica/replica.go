@@ -20,6 +20,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/internal/deposit"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -59,6 +60,10 @@ func New(cfg *Env, rangeID uint64) (*Replica, error) {
 	read, err := cfg.Readers.state(rangeID)
 	if err != nil {
 		return nil, err
+	}
+	// Others notice a new descriptor by its address, and then walk all ranges. A wake must not cause that.
+	if published := read.desc.Load(); proto.Equal(published, saved.Descriptor) {
+		saved.Descriptor = published
 	}
 	id := saved.Descriptor.ReplicaOn(cfg.NodeID).GetReplicaId()
 	if id == 0 && saved.Descriptor.NextReplicaId != 0 {
@@ -211,6 +216,7 @@ func (r *Replica) Flush(b *pebble.Batch, round Round) {
 	}
 	r.read.leader.Store(r.group.Leader())
 	r.read.ledIn.Store(r.leader.term)
+	round.Doze(r.leader.dozeTicks())
 }
 
 // advance gives raft its turn.

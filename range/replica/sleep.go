@@ -49,6 +49,20 @@ func (l *leader) wake() {
 // mayUnload says whether the replica is asleep, and nobody waits for its word.
 func (l *leader) mayUnload() bool { return l.sleep.asleep && !l.group.Sleep.Busy() }
 
+// maxDozeTicks bounds the ticks that a replica catches up on before it takes a request.
+const maxDozeTicks = 30
+
+// dozeTicks returns for how many ticks the replica needs no turn. That is so for a sole voter
+// that has been idle for an election timeout, and only waits to quiesce.
+func (l *leader) dozeTicks() int {
+	idle := l.group.SoleVoter() && l.sleep.idleTicks >= l.limits.AbdicateTicks && l.reg.phase == regOpen &&
+		l.requests.live.count == 0 && l.grants.queue.len() == 0 && l.proposals.none() && len(l.ingests) == 0
+	if !idle {
+		return 0
+	}
+	return min(max(l.limits.IdleTicks-l.sleep.idleTicks-1, 0), maxDozeTicks)
+}
+
 // maybeSleep has a replica sleep that nobody needs, or asks S for that.
 func (l *leader) maybeSleep() {
 	l.sleep.fresh = false

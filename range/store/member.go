@@ -133,6 +133,10 @@ func (r *Round) Again() { r.slot.again = true }
 // again.
 func (r *Round) Unload() { r.slot.unload = true }
 
+// Doze says that the next ticks need no Flush. The member gets them late, together: with the tick
+// after them, or before its next turn if that is sooner. Each Flush has to say it again.
+func (r *Round) Doze(ticks int) { r.slot.doze = ticks }
+
 // Reload says that the rows of the member's group have changed under it, by a snapshot: it
 // is closed with ErrReloaded after this round, and loaded again for the next item once none
 // of its batches is under way.

@@ -320,6 +320,7 @@ func (s *shard) finishSyncs() (worked bool) {
 	return n > 0 || len(due) > 0
 }
 
+// deliverTicks passes the waiting ticks to the members that do not doze, and queues those for a Flush.
 func (s *shard) deliverTicks() (worked bool) {
 	s.mu.Lock()
 	ticks := s.mu.ticks
@@ -330,8 +331,7 @@ func (s *shard) deliverTicks() (worked bool) {
 	}
 	for range ticks {
 		for _, sl := range s.loaded {
-			if sl.member.WantsTicks() {
-				sl.member.Tick()
+			if sl.owed++; sl.owed > sl.doze && sl.catchUp() {
 				s.queue(sl)
 				worked = true
 			}

@@ -94,6 +94,8 @@ type slot struct {
 	again    bool  // Round.Again
 	unload   bool  // Round.Unload
 	failure  error // Round.Fail; sticky
+	doze     int   // Round.Doze
+	owed     int   // ticks that are not delivered
 
 	// The worker's, for balancing.
 	work     int64      // in this period, in bytes
@@ -213,6 +215,7 @@ func (s *shard) visit(sl *slot) {
 	}
 	items := s.items
 	before := s.workInRound()
+	sl.catchUp()
 	for _, ev := range items {
 		sl.member.Handle(ev)
 	}
@@ -222,6 +225,16 @@ func (s *shard) visit(sl *slot) {
 	sl.member.Flush(&s.round)
 	s.round.slot = nil
 	sl.work += s.workInRound() - before + int64(len(items))*itemBytes
+}
+
+// catchUp ends a doze, and delivers the ticks that the member is owed. It reports whether it wanted any.
+func (sl *slot) catchUp() (ticked bool) {
+	for ; sl.owed > 0 && sl.member.WantsTicks(); sl.owed-- {
+		sl.member.Tick()
+		ticked = true
+	}
+	sl.doze, sl.owed = 0, 0
+	return ticked
 }
 
 // workInRound returns the bytes that members have staged or reported as progress.
@@ -268,7 +281,7 @@ func bySlotID(sl *slot, id uint64) int { return cmp.Compare(sl.id, id) }
 // close drops a slot's member.
 func (s *shard) close(sl *slot, err error) {
 	m := sl.member
-	sl.member = nil
+	sl.member, sl.doze, sl.owed = nil, 0, 0
 	at, found := slices.BinarySearchFunc(s.loaded, sl.id, bySlotID)
 	if !found {
 		panic(fmt.Sprintf("store: group %d has a member and is not loaded", sl.id))
