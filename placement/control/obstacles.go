@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 
+	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/placement/planner"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -110,7 +111,7 @@ func surveyDrain(s *snapshot, nodeID uint64) findings {
 	}
 	if l := planner.RangeLayout(p.after.Members, p.after.Replicas); l.Candidates() < l.Voters() {
 		return findings{obstacle: fmt.Sprintf(
-			"each range needs %d replicas, and only %d nodes would remain; add a node, or lower `replicas` with `hawser cluster set`", l.Voters(), l.Candidates())}
+			"each range needs %s, and only %s would remain; add a node, or lower `replicas` with `hawser cluster set`", risk.Amount(l.Voters(), "replica"), risk.Amount(l.Candidates(), "node"))}
 	}
 	if why := cmp.Or(p.unmetRule(""), s.lackOfSpace(p.after, nodeID)); why != "" {
 		return findings{obstacle: why}

@@ -83,7 +83,7 @@ func (o *Operator) ruleOnSplitByLoad(r *placementpb.PlacementRequest) ruling {
 		return rejection(outcomeImpossible, "no boundary halves the load of range %d, because %s", x.id(), indivisibleBecause[x.figures.indivisible.reason])
 	case !r.Poll:
 		o.table.edit(x).splitOrders = splitOrders{}
-	case x.indivisible() && o.view.now >= x.splitOrders.again:
+	case (x.indivisible() || x.figures.writes == 0 && len(x.figures.reads) == 0) && o.view.now >= x.splitOrders.again:
 		o.table.edit(x).splitOrders = splitOrders{}
 		return rejection(outcomeImpossible, "range %d has too few requests to show where its load is halved; split it by size, or at a key", x.id())
 	}

@@ -73,10 +73,12 @@ func (x *rangeState) indivisible() bool {
 	return x.figures.indivisible.reason != placementpb.Indivisible_INDIVISIBLE_UNSPECIFIED || x.splitOrders.last.ByLoad && x.splitOrders.count > maxLoadSplitOrders
 }
 
-// uncuttable reports whether several orders to split the range by size have lately led to nothing.
+// uncuttable reports whether several orders to split the range by size have lately led to nothing. That lasts for the whole
+// of a move, which would otherwise be given up.
 func (x *rangeState) uncuttable(now planner.Millis) bool {
 	o := &x.splitOrders
-	return !o.last.ByLoad && o.count > patientCutOrders && now < o.again+uncuttableFor
+	incoming, _ := x.Desc.Move()
+	return !o.last.ByLoad && o.count > patientCutOrders && (now < o.again+uncuttableFor || incoming != nil)
 }
 
 func (x *rangeState) hasCaughtUp(nodeID uint64) bool { return slices.Contains(x.caughtUp, nodeID) }

@@ -172,3 +172,11 @@ func TestAMoveShowsItsProgressAndItsReason(t *testing.T) {
 		}
 	}
 }
+
+func TestAnIdleRangeIsSoonRefusedASplitByLoad(t *testing.T) {
+	m := newRuledModel(t, "abc")
+	request := &placementpb.PlacementRequest{Action: placementpb.PlacementRequest_ACTION_SPLIT_BY_LOAD, RangeId: 2, Epoch: m.ranges[2].Epoch}
+	if m.wantOutcome(outcomeImpossible, "too few requests", m.run(request)); m.splitOrders != 1 {
+		t.Errorf("%d orders", m.splitOrders)
+	}
+}
