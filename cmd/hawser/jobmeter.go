@@ -90,6 +90,9 @@ func (m *jobMeter) figures(now time.Time) (fraction float64, text string) {
 	if inBytes {
 		text = sizeText(done) + " of " + sizeText(total)
 	}
+	if total == 0 {
+		return 0, "time left unknown"
+	}
 	if done == 0 {
 		return 0, text + ", time left unknown"
 	}

@@ -203,7 +203,7 @@ func (c *rangeSplit) put(r *adminpb.SplitRangeRequest, resp *adminpb.SplitRangeR
 	default:
 		c.done = append(c.done, resp)
 	}
-	if time.Since(c.told) >= progressEvery {
+	if c.total > 1 && time.Since(c.told) >= progressEvery {
 		c.told = time.Now()
 		fmt.Fprintf(c.stderr, "%d of %d splits are done\n", len(c.done)+len(c.existing), c.total)
 	}

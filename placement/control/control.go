@@ -32,7 +32,7 @@ type Config struct {
 	MinRangeMaxBytes uint64
 	// WakeTasks tells the driver that Tasks.Next has a task. It is called under the lock, and must not block.
 	WakeTasks func()
-	// Decided is told of each move, split and merge that is ordered, with its reason. RebalanceEnded is told why a rebalance has
+	// Decided is told of each move, split and merge that begins, with its reason. RebalanceEnded is told why a rebalance has
 	// stopped, or "" if it is complete. Both are optional, are called under the lock, and must not block.
 	Decided        func(*placementpb.PlacementJob)
 	RebalanceEnded func(stoppedBy string)

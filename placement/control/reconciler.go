@@ -5,6 +5,7 @@ import (
 
 	"github.com/hawser-kv/hawser/placement/planner"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
 const (
@@ -90,7 +91,6 @@ func (r *reconciler) forget(x *rangeEntry) {
 func (r *reconciler) orderMove(x *rangeEntry, o planner.Order) {
 	row := r.table.edit(x)
 	row.order, row.cause, row.abort, row.cancelled = &o, o.Cause, false, false
-	r.view.announce(placementpb.PlacementJob_KIND_MOVE, x.id(), o)
 	g, load := x.group(false), x.figures.at(r.view.now).load
 	r.account(func() { r.view.layout.Order(&g, load) })
 	r.enqueue(x)
@@ -185,6 +185,10 @@ func (r *reconciler) plan(x *rangeEntry) bool {
 	r.host.Activate(x.id())
 	if change != nil && r.host.BeginIntent(x.id(), change) {
 		r.account(func() { r.view.layout.Begin(&g, change) })
+		if old := x.Desc.Replica(change.Replaces); old != nil && change.Kind == rangepb.ReplicaChange_KIND_ADD_LEARNER {
+			cause := planner.Cause{Reason: change.Reason, Detail: r.view.moveDetail(x.rangeState, old.NodeId, change.Reason)}
+			r.view.announce(placementpb.PlacementJob_KIND_MOVE, x.id(), planner.Order{From: old.NodeId, To: change.NodeId, Cause: cause})
+		}
 	}
 	return true
 }
