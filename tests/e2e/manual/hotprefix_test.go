@@ -15,7 +15,7 @@ func TestHotPrefixGuide(t *testing.T) {
 	const write = `{ echo; for i in $(seq 100 199); do echo put /registry/events/$i $RANDOM; done; echo; echo; } | etcdctl txn > /dev/null` + "\n"
 	r.run("etcdctl put /registry/pods/a cold; etcdctl put /a cold", "OK")
 	r.await(write+r.take(guide, "hawser top"), `"/registry/events/" +1 +n[123]\n`)
-	r.await(write+r.take(guide, "range describe"), `WRITES/S +RULE\n1 [^\n]* [1-9][0-9.]* +default\n.*\nplanner +\w`)
+	r.await(write+r.take(guide, "range describe"), `WRITES/S +RULE\n1 [^\n]* (0\.[1-9]|[1-9][0-9.]*) +default\n.*\nplanner +\w`)
 
 	r.run(r.take(guide, "hawser init"), "")
 	r.deploy("production", "n4", "n5", "n6")
@@ -34,7 +34,7 @@ func TestHotPrefixGuide(t *testing.T) {
 	remove := r.take(guide, "node remove")
 	r.run("(ETCDCTL_ENDPOINTS=https://10.0.0.6:2379\n"+remove+")", `Nothing was changed.*Removed node n6.*revoked.*\.removed/n6`)
 	r.kill("n6")
-	r.run(". production/operator/env; etcdctl endpoint health 2>&1 | grep -c 'is healthy'; etcdctl get --prefix /registry/events/ --count-only -w fields", `^5\n.*"Count" : 100\n`)
+	r.run(". production/operator/env; etcdctl endpoint health 2>&1 | grep -c 'is healthy'; etcdctl get --prefix /registry/events/ --limit 1 -w fields", `^5\n.*"Count" : 100\n`)
 	r.run("hawser node remove n6; hawser cluster events membership", "n6 is not a member.*n6 was removed.*n6 is drained")
 	r.unread.ExpectNone(t)
 }
