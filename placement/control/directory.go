@@ -71,6 +71,7 @@ func (d *Directory) Split(left, right Range) {
 	x.Range, x.figures, x.splitOrders = left, x.figures.part(share, now), splitOrders{}
 	x.figures.splitByLoad, y.figures.splitByLoad = byLoad, byLoad
 	d.reconciler.splitOff(d.table.insert(y))
+	d.reconciler.enqueue(d.table.get(left.Desc.RangeId)) // It may lie within one rule now.
 }
 
 // SplitRequested reports whether an operator has asked for the split that a range's replica is looking for.

@@ -24,21 +24,15 @@ func (x *rangeState) involves(nodeID uint64) bool {
 // that vote. A range without a leader cannot report whether it has applied its open intent, so the
 // voters before and after the intent both need a quorum.
 func (v *view) staysLost(x *rangeState) bool {
-	change := x.Intent.GetChange()
-	before, after := 0, 0 // by how many the voters that may work outnumber the others
-	for _, r := range x.Desc.Replicas {
-		vote := 1
-		if v.member(r.NodeId).Stalled || slices.Contains(x.corrupt, r.ReplicaId) {
-			vote = -1
-		}
-		if !r.Learner {
-			before += vote
-		}
-		if changes := r.NodeId == change.GetNodeId(); changes && change.Kind == rangepb.ReplicaChange_KIND_PROMOTE || !changes && !r.Learner {
-			after += vote
+	mayWork := func(r *rangepb.Replica) bool {
+		return !v.member(r.NodeId).Stalled && !slices.Contains(x.corrupt, r.ReplicaId)
+	}
+	if x.Intent != nil {
+		if after, err := x.Desc.After(x.Intent.Change); err == nil && !after.IsQuorum(mayWork) {
+			return true
 		}
 	}
-	return min(before, after) <= 0
+	return !x.Desc.IsQuorum(mayWork)
 }
 
 // holdings sorts the ranges that involve a node.

@@ -61,7 +61,7 @@ func (l Layout) loserOfMove(g *Group) *rangepb.Replica {
 		return incoming
 	case old.Learner:
 		return old
-	case to.Stalled, incoming.Learner && (g.Abort || to.Draining || l.outdates(holder{incoming, to})), l.givesUpOn(g, holder{incoming, to}):
+	case to.Stalled, incoming.Learner && (g.Abort || to.Draining || l.outdates(holder{incoming, to}) || l.turnedUnsafe(g, incoming, old)), l.givesUpOn(g, holder{incoming, to}):
 		return incoming
 	}
 	return old
@@ -70,6 +70,19 @@ func (l Layout) loserOfMove(g *Group) *rangepb.Replica {
 // outdates reports whether the rule no longer admits the destination of a move. A repair goes on.
 func (l Layout) outdates(incoming holder) bool {
 	return !l.admits(incoming.member) && incoming.Reason != rangepb.MoveReason_MOVE_REASON_NODE_DOWN
+}
+
+// turnedUnsafe reports whether a move would now lower the survival of its group, because a lost member is back or
+// a label has changed. An operator's consent and a report of corruption are not stored, so such moves go on.
+func (l Layout) turnedUnsafe(g *Group, incoming, old *rangepb.Replica) bool {
+	silent := func(r *rangepb.Replica) bool { m := l.member(r.NodeId); return !r.Learner && (m == nil || !m.Heard) }
+	if incoming.Reason == rangepb.MoveReason_MOVE_REASON_REQUESTED || incoming.Reason == rangepb.MoveReason_MOVE_REASON_CORRUPT ||
+		slices.ContainsFunc(g.Desc.Replicas, silent) { // A new sequencer does not know for how long that has lasted.
+		return false
+	}
+	before := *g
+	before.Desc = &rangepb.RangeDescriptor{Start: g.Desc.Start, End: g.Desc.End, Replicas: g.Desc.Voters()}
+	return l.Judge(&before, old.NodeId, l.member(incoming.NodeId))&^l.accepted(&before, old.NodeId)&LowersSurvival != 0
 }
 
 // givesUpOn reports whether a group stops waiting for a learner on an unfit member. A copy that the
