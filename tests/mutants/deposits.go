@@ -21,8 +21,8 @@ var depositMutants = []mutant{
 		name: "deposit-not-in-snapshot", rule: "R7",
 		change: "A range's snapshot leaves out its deposits.",
 		edits: []edit{{
-			"range/snapshot/source.go", "s.parts = append(s.parts, part{durable.GroupKey(group, kind),",
-			"if kind == durable.KindState && group != durable.MetaGroupID { continue }; s.parts = append(s.parts, part{durable.GroupKey(group, kind),",
+			"range/snapshot/source.go", "s.parts = append(s.parts, part{lower: durable.GroupKey(group, kind),",
+			"if kind == durable.KindState && group != durable.MetaGroupID { continue }; s.parts = append(s.parts, part{lower: durable.GroupKey(group, kind),",
 		}},
 	},
 	{

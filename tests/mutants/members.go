@@ -21,6 +21,16 @@ var memberMutants = []mutant{
 		edits:  []edit{{"placement/control/fitness.go", "m.Heard, m.Down, m.Unfit = false, true, true", "m.Unfit = true"}},
 	},
 	{
+		name: "move-has-four-plain-voters", rule: "R12",
+		change: "A move promotes its new replica without a joint configuration.",
+		edits:  []edit{{"placement/planner/steps.go", "change.Joint = l.joint && ", "change.Joint = false && "}},
+	},
+	{
+		name: "move-ignores-zones", rule: "R12",
+		change: "A replica moves to another's zone without anybody's consent.",
+		edits:  []edit{{"placement/planner/safety.go", "s.Nodes < other.Nodes || s.Zones < other.Zones", "s.Nodes < other.Nodes"}},
+	},
+	{
 		name: "votes-stay-with-the-dead", rule: repairRule,
 		change: "Lost members keep their meta votes unless five others are up.",
 		edits: []edit{

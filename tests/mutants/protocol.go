@@ -130,7 +130,7 @@ var protocolMutants = []mutant{
 	{
 		name: "split-during-intent", rule: "R12",
 		change: "A range is split while its replicas change.",
-		edits:  []edit{{"placement/sequencer/split.go", "x.splitPending() || x.intent != nil || x.merging()", "x.splitPending() || x.merging()"}},
+		edits:  []edit{{"placement/sequencer/split.go", "x.splitPending() || x.intent != nil || ", "x.splitPending() || "}},
 	},
 	{
 		name: "no-fence", rule: "R13", required: true,

@@ -111,7 +111,7 @@ var scaleMutants = []mutant{
 	{
 		name: "recovery-takes-half-for-majority", rule: "R6",
 		change: "A recovery takes one of a range's three voters for its majority.",
-		edits:  []edit{{"backup/recovery/evidence.go", "2*present <= len(voters)", "present < len(voters)/2"}},
+		edits:  []edit{{"backup/recovery/evidence.go", "if !areQuorum(present, r.Desc) || p.source == nil", "if len(present) < len(r.Desc.Voters())/2 || p.source == nil"}},
 	},
 	{
 		name: "recovery-stretches-earlier-mark", rule: "R6",

@@ -20,7 +20,6 @@ const (
 	repairedWithin = repairAfter + 25*time.Second
 	// longestAvoidance is how long the planner may avoid a member after its fault has ended.
 	longestAvoidance = 4 * time.Minute
-	zones            = 3
 )
 
 // attritionOptions are the features of the same names.
@@ -35,14 +34,6 @@ type attrition struct {
 	// failed are the members that do no work.
 	failed []*simNode
 	client *simClient
-}
-
-// zone returns the node's label. Only a world that loses a zone has labels.
-func (n *simNode) zone() string {
-	if !n.w.opt.attrition.zoneLoss {
-		return ""
-	}
-	return fmt.Sprint("zone-", n.index%zones)
 }
 
 // runAttrition takes a cluster through the phase, and brings all members back.

@@ -47,6 +47,7 @@ type auditor struct {
 	deposits    depositAudit
 	quiet       quietAudit
 	durability  durabilityAudit
+	steps       stepAudit
 	// probed has the moment at which each server sent each probe.
 	probed map[probeID]int64
 }
@@ -111,7 +112,7 @@ func newAuditor(w *world) *auditor {
 		w: w, questions: map[questionID]question{}, registrations: map[registrationID]registration{},
 		reported: map[[2]uint64]int64{}, decided: map[[2]uint64]int64{},
 		paired: map[int64]bool{}, lostLatches: map[ownerID]uint64{}, heardEpochs: map[uint64]uint64{},
-		deposits: depositAudit{map[depositID]bool{}}, probed: map[probeID]int64{}, durability: newDurabilityAudit(),
+		deposits: depositAudit{map[depositID]bool{}}, probed: map[probeID]int64{}, durability: newDurabilityAudit(), steps: newStepAudit(w),
 	}
 }
 
@@ -123,7 +124,16 @@ func (a *auditor) committing(n *simNode, b *pebble.Batch) error {
 	return eachSet(b, func(key, value []byte) {
 		a.w.failedIf(a.deposits.writing(n, key))
 		a.w.failedIf(a.durability.writing(n, key, value))
+		a.w.failedIf(a.steps.writing(n, key, value))
 	})
+}
+
+// arrives takes a message that the sequencer of a node is about to get from a server. a may be nil.
+func (a *auditor) arrives(s, from *peers, m *placementpb.ToSequencer) {
+	if a != nil {
+		a.commitArrives(s, m.GetTxnCommit())
+		a.steps.arrives(s.n, from.n.id(), m)
+	}
 }
 
 // said takes a message that a server sends to the sequencer.
@@ -210,6 +220,7 @@ func (a *auditor) sent(s *peers, to uint64, m *placementpb.FromSequencer) {
 		return
 	}
 	a.checkConfirmation(s, to, m)
+	a.steps.sent(m)
 	a.w.failedIf(s.audit.cuts.sent(to, m))
 	if cut := m.GetCut(); cut.GetFirst() && cut.ClusterVersion.Number() < placementpb.MinVersion {
 		a.w.failed(fmt.Errorf("the sequencer serves at cluster version %d", cut.ClusterVersion.Number()))

@@ -11,6 +11,8 @@ import (
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/hawser-kv/hawser/internal/capacity/diskspace"
 )
 
 // disk is a node's. A crash keeps what was synced, and of the rest what the system
@@ -25,6 +27,8 @@ type disk struct {
 	mem *vfs.MemFS
 	// lies: logs say that they are synced and are not.
 	lies atomic.Bool
+	// tight: it reports less free space than its reserve, but enough for a start.
+	tight atomic.Bool
 	// syncs counts the syncs of logs, and the crashes, after which nothing is unsynced either.
 	syncs atomic.Int64
 	// blobFiles counts those that were created.
@@ -203,8 +207,11 @@ type diskFS struct {
 	d *disk
 }
 
-// GetDiskUsage is what nodes report to the planner. A full disk shows only in the store.
-func (diskFS) GetDiskUsage(string) (vfs.DiskUsage, error) {
+// GetDiskUsage is what nodes report to the planner. The fault of a full disk shows only in the store.
+func (fs diskFS) GetDiskUsage(string) (vfs.DiskUsage, error) {
+	if fs.d.tight.Load() {
+		return vfs.DiskUsage{AvailBytes: diskspace.Reserve / 4, TotalBytes: 1 << 40}, nil
+	}
 	return vfs.DiskUsage{AvailBytes: 1 << 40, TotalBytes: 1 << 40}, nil
 }
 

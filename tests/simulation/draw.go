@@ -290,6 +290,12 @@ func (d drawing) operations(o *Options) {
 	if d.has(moves) {
 		o.Moves = 30
 	}
+	o.Rules, o.TightDisks = d.has(placementRules), d.has(tightDisks)
+	if three := []string{"a", "b", "c"}; d.has(zoneLoss) {
+		o.Zones = three
+	} else if d.has(zoneLabels) {
+		o.Zones = oneOf(d.Case, "zone layout", three, three, three, []string{"a", "b"}, []string{"a", "b", "c", "d"}, []string{"a", "b", "c", ""}, []string{"a", "a", "b", "c"})
+	}
 	o.Rehearse, o.HotRange = d.has(rehearsing), d.has(hotRange)
 	if o.HotRange {
 		o.Moves = 1

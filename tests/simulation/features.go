@@ -19,6 +19,9 @@ const (
 	autoSplits     Feature = "auto-splits"
 	hotRange       Feature = "hot-range" // a range is split by load
 	moves          Feature = "moves"
+	zoneLabels     Feature = "zones"
+	placementRules Feature = "rules"       // rules and labels change
+	tightDisks     Feature = "tight-disks" // a member reports that it has no space
 	memberChanges  Feature = "member-changes"
 	recoveries     Feature = "recoveries"
 	backupSchedule Feature = "backups"
@@ -147,6 +150,9 @@ var featureRules = []featureRule{
 	{feature: wipedFounders, percent: 1, long: true, needs: []Feature{spareNodes}, excludes: []Feature{joins}},
 	{feature: fiveVoters, percent: 1, needs: []Feature{lastingOutage}, excludes: []Feature{spareNodes, joins, lateFounder, memberChanges}},
 	{feature: lastingOutage, percent: 2, long: true},
+	{feature: zoneLabels, percent: 40, excludes: []Feature{joins, zoneLoss}},
+	{feature: placementRules, percent: 30, needs: []Feature{moves}, excludes: []Feature{lastingOutage, zoneLoss, halfWorking, wipedFounders, divergence, hotRange}},
+	{feature: tightDisks, percent: 8, needs: []Feature{moves}, excludes: []Feature{divergence, hotRange}},
 	{feature: splits, percent: 90, local: true},
 	{feature: merges, percent: 35, needs: []Feature{splits}},
 	{feature: leaseUse, percent: 50, local: true},

@@ -44,9 +44,6 @@ func ownerOf(id *placementpb.TxnID) ownerID {
 // commitArrives notes if a commit reaches a sequencer which has announced a later registration or span
 // than that of one of its latches. The commit may be nil.
 func (a *auditor) commitArrives(s *peers, commit *placementpb.TxnCommit) {
-	if a == nil {
-		return
-	}
 	for _, p := range commit.GetParticipants() {
 		open := s.audit.opened[p.RangeId]
 		if open.term > p.Term || open.term == p.Term && open.session > p.Session || s.audit.published[p.RangeId].epoch > p.Epoch {

@@ -100,7 +100,7 @@ func (l *liveness) metaAwaitsSnapshot() bool {
 // holder returns d, unless no survivor has applied the split that creates it. Its keys then need the
 // quorum of the range that still has them.
 func (l *liveness) holder(d *rangepb.RangeDescriptor, directory []*rangepb.RangeDescriptor) *rangepb.RangeDescriptor {
-	live, _ := l.o.liveVoters(d)
+	live := l.o.liveVoters(d)
 	holder := d
 	for _, n := range live {
 		if n.down {
@@ -120,18 +120,17 @@ func (l *liveness) holder(d *rangepb.RangeDescriptor, directory []*rangepb.Range
 
 // available reports whether a range has a quorum that waits for no snapshot.
 func (l *liveness) available(d *rangepb.RangeDescriptor) bool {
-	live, quorum := l.o.liveVoters(d)
-	if len(live) < quorum {
+	if !l.o.hasQuorum(d) {
 		l.o.w.stats.Sightings[lostRange]++
 		return false
 	}
-	current := len(live)
-	for _, n := range live {
-		if l.catchesUp(n, d, len(live) == quorum) {
-			current--
+	var waiting []*simNode
+	for _, n := range l.o.liveVoters(d) {
+		if l.catchesUp(n, d, !l.o.hasQuorum(d, n)) {
+			waiting = append(waiting, n)
 		}
 	}
-	return current >= quorum
+	return l.o.hasQuorum(d, waiting...)
 }
 
 // catchesUp reports whether a voter gets an urgent snapshot of a range.
@@ -304,7 +303,7 @@ func (o *outage) checkNudges(n *simNode) error {
 	}
 	for _, span := range n.core.Frontier.Stalled(nudgeTicks) {
 		d := n.core.Router.Directory().Lookup(span.Start)
-		live, _ := o.liveVoters(d)
+		live := o.liveVoters(d)
 		reachable := slices.ContainsFunc(live, func(other *simNode) bool { return other != n && steady(other) })
 		idle := o.w.time.now - max(n.peers.audit.nudged[d.RangeId], o.live.since)
 		if reachable && idle > nudgeTicks*tickInterval {

@@ -33,12 +33,18 @@ const (
 	rebalanced
 	nodeRepaired
 	replicaRepaired
+	enteredJoint
+	ruleSet
+	ruleRemoved
+	relabelled
+	diskTight
 	moveEvents
 )
 
 var moveEventNames = [moveEvents]string{
 	"added learner", "promoted learner", "demoted voter", "removed learner", "erased replica",
 	"cancelled move", "drain", "new replica target", "rebalance", "repair of a dead node", "repair of a corrupt replica",
+	"joint configuration", "new or changed rule", "removed rule", "change of labels", "disk without room for replicas",
 }
 
 func (e moveEvent) String() string { return moveEventNames[e] }
@@ -92,6 +98,12 @@ func (m *mover) next() {
 	case m.w.opt.MemberChanges > 0 && m.w.rng.IntN(4) == 0:
 		m.left--
 		m.changeMembers()
+	case m.w.opt.Rules && m.w.rng.IntN(2) == 0:
+		m.left--
+		m.changeRules()
+	case m.w.opt.TightDisks && m.w.rng.IntN(3) == 0:
+		m.left--
+		m.tighten(m.randomMember())
 	default:
 		m.left--
 		m.begin(m.draw())
@@ -124,7 +136,7 @@ func (m *mover) without(d *rangepb.RangeDescriptor) []*simNode {
 func (m *mover) changeMembers() {
 	o := m.w.operator
 	wait := func() { m.until("a change of members", func() bool { return o.doing == "" }, m.next) }
-	if m.target < 3 || len(m.w.remaining()) < 3 {
+	if !m.canLose(0) {
 		if len(m.w.remaining()) < maxMembers {
 			o.add(true)
 		}
@@ -140,7 +152,6 @@ func (m *mover) changeMembers() {
 
 // draw chooses the event that the next thing should end with.
 func (m *mover) draw() moveEvent {
-	members := len(m.w.remaining())
 	switch p := m.w.rng.IntN(40); {
 	case p < 15:
 		return replicaErased
@@ -152,9 +163,9 @@ func (m *mover) draw() moveEvent {
 		return targetChanged
 	case p < 30:
 		return rebalanced
-	case m.target < 3 || members < 3 || !m.w.opt.Faults:
+	case !m.canLose(0) || !m.w.opt.Faults:
 		return replicaErased
-	case p < 34 && members > m.target:
+	case p < 34 && len(m.w.remaining()) > m.target && m.canLose(1):
 		return nodeRepaired
 	}
 	return replicaRepaired
@@ -192,6 +203,7 @@ func (m *mover) count(e moveEvent) func(done bool) {
 }
 
 // run sends a request through any node until it is answered and, with wait, until its job ends.
+// It accepts the risks that the sequencer names.
 func (m *mover) run(r *placementpb.PlacementRequest, wait bool, then func(done bool)) {
 	w := m.w
 	m.doing, r.Permit = r.String(), placementpb.Unchecked
@@ -210,6 +222,9 @@ func (m *mover) run(r *placementpb.PlacementRequest, wait bool, then func(done b
 		w.time.after(0, func() { // the node is in the middle of a round
 			switch outcome := res.GetOutcome(); {
 			case err != nil || res.Refused:
+				again()
+			case outcome == placementpb.PlacementOutcome_PLACEMENT_OUTCOME_RISKY:
+				w.failedIf(acceptRisks(r, res))
 				again()
 			case outcome == placementpb.PlacementOutcome_PLACEMENT_OUTCOME_UNKNOWN, outcome == placementpb.PlacementOutcome_PLACEMENT_OUTCOME_PENDING && wait:
 				r.Poll = res.Job != nil
@@ -287,7 +302,7 @@ func (m *mover) whenSettled(then func()) {
 	m.until("ranges that can spare a replica", func() bool {
 		all := m.ranges()
 		return len(all) > 0 && !slices.ContainsFunc(all, func(d *rangepb.RangeDescriptor) bool {
-			return len(d.Voters()) != len(d.Replicas) || len(d.Replicas) < 3 || m.newest[d.RangeId].GetReplicaSetVersion() > d.ReplicaSetVersion ||
+			return len(d.Voters()) != len(d.Replicas) || d.IsJoint() || len(d.Replicas) < 3 || m.newest[d.RangeId].GetReplicaSetVersion() > d.ReplicaSetVersion ||
 				slices.ContainsFunc(d.Replicas, func(r *rangepb.Replica) bool {
 					n := m.w.member(r.NodeId)
 					if n.down || n.core.Ranges.HasReplica(d.RangeId, r.ReplicaId) {
@@ -370,6 +385,9 @@ func (m *mover) saw(d *rangepb.RangeDescriptor) {
 		step = learnerRemoved
 	case voters > 0:
 		step = learnerPromoted
+		if d.IsJoint() {
+			w.stats.Moves[enteredJoint]++
+		}
 	case voters < 0:
 		step = voterDemoted
 	default:

@@ -41,6 +41,10 @@ type Options struct {
 	Proxies int
 	// Moves is how many moves, drains, repairs and the like are asked for at most. It needs Replicas.
 	Moves int
+	// Zones are those of the nodes, which take them in turns. One may be empty.
+	Zones []string
+	// Rules has the mover change rules and labels, and TightDisks has it fill disks. Both need Moves.
+	Rules, TightDisks bool
 	// Scatter first moves replicas to random nodes. It needs Moves.
 	Scatter bool
 	// Rehearse plans recoveries from the running nodes throughout.

@@ -122,35 +122,33 @@ func (o *outage) directory() (all []*rangepb.RangeDescriptor) {
 
 func (o *outage) isLost(n *simNode) bool { return n.wiped || n.gone || slices.Contains(o.lost, n) }
 
-// liveVoters returns the range's voters in the majority, and how many of them it needs. Lost learners count
-// towards the latter, because their promotion may be committed in the range and not reported.
-func (o *outage) liveVoters(d *rangepb.RangeDescriptor) (live []*simNode, quorum int) {
-	votes := len(d.Replicas)
-	for _, n := range o.w.nodes {
-		switch r := d.ReplicaOn(n.id()); {
-		case r == nil || o.isLost(n):
-		case r.Learner:
-			votes--
-		default:
-			live = append(live, n)
-		}
-	}
-	return live, votes/2 + 1
+// liveVoters returns the range's voters in the majority.
+func (o *outage) liveVoters(d *rangepb.RangeDescriptor) []*simNode {
+	return slices.DeleteFunc(slices.Clone(o.w.nodes), func(n *simNode) bool { return !d.HasVoterOn(n.id()) || o.isLost(n) })
 }
 
-func (o *outage) hasQuorum(d *rangepb.RangeDescriptor) bool {
-	live, quorum := o.liveVoters(d)
-	return len(live) >= quorum
+// hasQuorum reports whether the range's voters in the majority can commit without some of them. Lost learners count
+// as voters, because their promotion may be committed in the range and not reported.
+func (o *outage) hasQuorum(d *rangepb.RangeDescriptor, without ...*simNode) bool {
+	promoted := &rangepb.RangeDescriptor{}
+	for _, r := range d.Replicas {
+		if !r.Learner || !o.works(r) {
+			promoted.Replicas = append(promoted.Replicas, &rangepb.Replica{NodeId: r.NodeId, ReplicaId: r.ReplicaId, Replaces: r.Replaces, Joint: r.Joint})
+		}
+	}
+	return promoted.IsQuorum(func(r *rangepb.Replica) bool { return o.works(r) && !slices.Contains(without, o.w.member(r.NodeId)) })
 }
+
+func (o *outage) works(r *rangepb.Replica) bool { return !o.isLost(o.w.member(r.NodeId)) }
 
 // divideKeys returns the clients' keys whose ranges keep their quorum, and the others.
 func (o *outage) divideKeys() (kept, lost [][]byte) {
 	for _, d := range o.directory() {
-		live, quorum := o.liveVoters(d)
+		hasQuorum := o.hasQuorum(d)
 		for i := range o.w.keys() {
 			switch key := keyAt(i); {
 			case !d.Span().Contains(key):
-			case len(live) >= quorum:
+			case hasQuorum:
 				kept = append(kept, key)
 			default:
 				lost = append(lost, key)

@@ -29,8 +29,7 @@ func (o *outage) operate() error {
 	}
 	if len(o.lost) == 0 || !o.lost[0].held || w.operator == nil || w.pods != nil || w.rng.IntN(2) == 0 ||
 		slices.ContainsFunc(o.directory(), func(d *rangepb.RangeDescriptor) bool {
-			live, quorum := o.liveVoters(d)
-			return len(live) < quorum && d.ReplicaOn(o.lost[0].id()) != nil
+			return !o.hasQuorum(d) && d.ReplicaOn(o.lost[0].id()) != nil
 		}) {
 		return nil
 	}
@@ -68,7 +67,7 @@ func (o *outage) checkReports() error {
 		}
 	}
 	for _, d := range o.directory() {
-		if live, _ := o.liveVoters(d); len(live) <= len(d.Voters())/2 && len(d.Voters()) == len(d.Replicas) && o.w.stats.Wiped == 0 &&
+		if !d.IsQuorum(o.works) && len(d.Voters()) == len(d.Replicas) && o.w.stats.Wiped == 0 &&
 			!slices.ContainsFunc(o.w.remaining(), func(n *simNode) bool { return !o.isLost(n) && n.reportsOutageOf(d.RangeId) }) {
 			return fmt.Errorf("no member reports that %v is unavailable", d)
 		}

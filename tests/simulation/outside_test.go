@@ -169,6 +169,7 @@ func TestLaterFounderVotesOnlyInANewGeneration(t *testing.T) {
 	for _, n := range w.nodes {
 		self := proto.CloneOf(n.core.Members.List().Get(n.id()))
 		self.Zone = []string{"a", "b"}[n.index/5]
+		self.ConfiguredLabels = self.AllLabels()
 		n.core.Client.Register(self, func(*placementpb.NodeResult, error) {})
 	}
 	w.until(t, 10*time.Second, "a vote in the second zone", func() bool { return slices.Contains(w.nodes[0].core.Meta.Voters(), 6) })

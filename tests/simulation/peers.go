@@ -145,7 +145,7 @@ func (p *peers) Send(m *placementpb.ToSequencer) (recall func() bool) {
 	switch {
 	case !p.alive() || p.sequencer < 0 || !p.corruptAsked(&m):
 	case p.sequencer == from:
-		w.auditor.commitArrives(p, m.GetTxnCommit())
+		w.auditor.arrives(p, p, m)
 		p.n.core.Placement.Receive(m)
 	default:
 		to := w.nodes[p.sequencer]
@@ -154,7 +154,7 @@ func (p *peers) Send(m *placementpb.ToSequencer) (recall func() bool) {
 		w.delayCommit(p.n, to, m.GetTxnCommit())
 		w.stream(from, to.index).send(from, func() {
 			if !to.down {
-				w.auditor.commitArrives(to.peers, m.GetTxnCommit())
+				w.auditor.arrives(to.peers, p, m)
 				to.core.Placement.Receive(m)
 			}
 		})

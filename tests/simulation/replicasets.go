@@ -13,8 +13,8 @@ import (
 	"github.com/hawser-kv/hawser/range/replica"
 )
 
-// awaitReplicaSets checks, after changes of members, that every group has as many voters as the
-// members call for, and that directory, descriptors and Raft configurations agree (R12).
+// awaitReplicaSets checks, after changes of members, that every group has the voters that the
+// members and rules call for, and that directory, descriptors and Raft configurations agree (R12).
 func (w *world) awaitReplicaSets() error {
 	if w.operator == nil {
 		return nil
@@ -38,9 +38,8 @@ func (w *world) checkReplicaSets() error {
 			return fmt.Errorf("node %d has no directory", n.index)
 		}
 		for _, d := range directory.All() {
-			if len(d.Voters()) != min(len(members), cmp.Or(w.opt.Replicas, placementpb.MaxMetaVoters)) ||
-				slices.ContainsFunc(d.Replicas, func(r *rangepb.Replica) bool { return w.member(r.NodeId).gone }) {
-				return fmt.Errorf("%d members have %v", len(members), d)
+			if err := w.checkPlacement(d); err != nil {
+				return err
 			}
 			if d.ReplicaOn(n.id()) == nil {
 				continue
@@ -51,6 +50,22 @@ func (w *world) checkReplicaSets() error {
 				return err
 			}
 		}
+	}
+	return nil
+}
+
+// checkPlacement checks that a range at rest lies within one rule, and obeys it. Only a rule that admits too
+// few members leaves replicas on others.
+func (w *world) checkPlacement(d *rangepb.RangeDescriptor) error {
+	members := w.sequencer().core.Members.List()
+	want := demandOn(d, members)
+	if members.Rules().For(d.Start).Replicas == 0 { // The sequencer must also have the number that was last set.
+		want.replicas = cmp.Or(w.opt.Replicas, placementpb.MaxMetaVoters)
+	}
+	admitted := replicasWhere(d, func(r *rangepb.Replica) bool { return !r.Learner && want.rule.Admits(members.Get(r.NodeId)) })
+	if admitted.len() != want.voters() || len(d.Voters()) > want.replicas || len(boundariesIn(d, members)) > 0 ||
+		slices.ContainsFunc(d.Replicas, func(r *rangepb.Replica) bool { return w.member(r.NodeId).gone }) {
+		return fmt.Errorf("%v is out of place among %s", d, describeMembers(members))
 	}
 	return nil
 }

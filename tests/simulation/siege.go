@@ -54,8 +54,8 @@ func (o *outage) besiege() error {
 		if !d.Span().Contains(s.kept) {
 			continue
 		}
-		live, quorum := o.liveVoters(d)
-		if len(live) < quorum { // A boundary lies between the kept key and its suffix.
+		live := o.liveVoters(d)
+		if !o.hasQuorum(d) { // A boundary lies between the kept key and its suffix.
 			return nil
 		}
 		w.gatherLeader(d.RangeId, live[w.rng.IntN(len(live))])

@@ -105,6 +105,7 @@ const (
 	readBesideStraggler
 	caughtUp
 	resumedWithoutFeed
+	acceptedRisk
 	sightingCount
 )
 
@@ -139,6 +140,7 @@ var sightingNames = [sightingCount]string{
 	"rehearsed recovery that drops abandoned writes", "rehearsed recovery that loses a span", "sequencer deposed under heavy load",
 	"watchers served before a held deletion", "serializable read outside the scope and of a lagging replica",
 	"watcher that caught up with steady writes to a remote range", "stopped client that reads again after its feed has ended",
+	"step that survives fewer failures, as accepted",
 }
 
 // sightings watches the messages between nodes for rare states, and passes them to the aimer.

@@ -14,7 +14,8 @@ import (
 // register puts the node on record with the name of its data directory, as a server does
 // at each start.
 func (n *simNode) register() {
-	self := &placementpb.Node{NodeId: n.id(), Name: fmt.Sprint("n", n.index), PeerUrls: []string{peerURL(n.id())}, Incarnation: n.core.Incarnation(), Zone: n.zone()}
+	self := &placementpb.Node{NodeId: n.id(), Name: fmt.Sprint("n", n.index), PeerUrls: []string{peerURL(n.id())}, Incarnation: n.core.Incarnation()}
+	self.ChangeLabels(n.labels())
 	n.tasks.group.Go(func(t *background.Task) {
 		if err := n.core.Join(t, self); err != nil && !t.Stopped() && !n.w.operator.removes(n) && (n.pod == nil || !node.MustRejoin(err)) {
 			n.w.failed(fmt.Errorf("node %d is refused with its own disk: %w", n.index, err))
