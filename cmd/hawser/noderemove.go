@@ -16,7 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/internal/risk"
-	"github.com/hawser-kv/hawser/placement/planner"
+	"github.com/hawser-kv/hawser/internal/survival"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -160,8 +160,8 @@ func (r *nodeRemoval) preferOthers(leaving *pb.Member, members []*pb.Member) {
 // risksOfShrinking returns the risks of removing a working voter whose replicas no other node can take.
 func (r *nodeRemoval) risksOfShrinking(name string, node *adminpb.NodeStatus, others []*adminpb.NodeStatus) (risks []risk.Risk) {
 	zones := each(others, (*adminpb.NodeStatus).GetZone)
-	before, after := planner.SurvivalOf(append(zones, node.Zone), len(zones)+1), planner.SurvivalOf(zones, len(zones))
-	text := func(s planner.Survival) string {
+	before, after := survival.Of(append(zones, node.Zone), len(zones)+1), survival.Of(zones, len(zones))
+	text := func(s survival.Failures) string {
 		if before.Zones == 0 {
 			return risk.Amount(s.Nodes, "node failure")
 		}

@@ -3,49 +3,12 @@ package planner
 import (
 	"cmp"
 	"slices"
+
+	"github.com/hawser-kv/hawser/internal/survival"
 )
 
 // Survival is how many failures a group outlasts, whichever members or zones they hit.
-type Survival struct{ Nodes, Zones int }
-
-// Below reports whether s is less than other in either respect.
-func (s Survival) Below(other Survival) bool { return s.Nodes < other.Nodes || s.Zones < other.Zones }
-
-// Least returns the lower of two in each respect.
-func (s Survival) Least(other Survival) Survival {
-	return Survival{min(s.Nodes, other.Nodes), min(s.Zones, other.Zones)}
-}
-
-// SurvivalOf returns the survival of a group with so many voters, of which those in some zones work. A member without a zone
-// may be in any, so it fails with the first.
-func SurvivalOf(zones []string, voters int) Survival {
-	spare := len(zones) - (voters/2 + 1)
-	var sizes []int
-	unknown := 0
-	for i, zone := range zones {
-		switch {
-		case zone == "":
-			unknown++
-		case slices.Index(zones, zone) == i:
-			sizes = append(sizes, occurrences(zones, zone))
-		}
-	}
-	slices.Sort(sizes)
-	s := Survival{Nodes: max(spare, 0)}
-	spare -= unknown
-	for _, size := range slices.Backward(sizes) {
-		spare -= size
-		s.Zones += count(spare >= 0)
-	}
-	return s
-}
-
-func occurrences(zones []string, zone string) (n int) {
-	for _, z := range zones {
-		n += count(z == zone)
-	}
-	return n
-}
+type Survival = survival.Failures
 
 // Survival returns that of a group. A voter on a member that is down for a moment still counts.
 func (l Layout) Survival(g *Group) Survival { return l.SurvivalAfter(g, 0, nil) }
@@ -69,7 +32,7 @@ func (l Layout) SurvivalAfter(g *Group, from uint64, to *Member) Survival {
 	if to != nil {
 		zones, voters = append(zones, to.Zone), voters+1
 	}
-	return SurvivalOf(zones, voters)
+	return survival.Of(zones, voters)
 }
 
 // Reachable returns the best survival that the members allow the ranges of a layout.
@@ -82,12 +45,12 @@ func (l Layout) Reachable() Survival {
 	}
 	for len(chosen) < l.voters && len(available) > 0 {
 		zone := slices.MinFunc(available, func(a, b string) int {
-			return cmp.Or(count(a == "")-count(b == ""), occurrences(chosen, a)-occurrences(chosen, b))
+			return cmp.Or(count(a == "")-count(b == ""), survival.MembersIn(chosen, a)-survival.MembersIn(chosen, b))
 		})
 		at := slices.Index(available, zone)
 		available, chosen = slices.Delete(available, at, at+1), append(chosen, zone)
 	}
-	return SurvivalOf(chosen, len(chosen))
+	return survival.Of(chosen, len(chosen))
 }
 
 // Hazards is a set of ways in which a step does harm.

@@ -39,21 +39,6 @@ func (m *model) survivesAZone(d *rangepb.RangeDescriptor) bool {
 	return true
 }
 
-func TestSurvival(t *testing.T) {
-	for letters, want := range map[string]Survival{
-		"abc": {1, 1}, "aab": {1, 0}, "ab-": {1, 0}, "---": {1, 0}, "a": {0, 0}, "ab": {0, 0},
-		"aabbc": {2, 1}, "abcde": {2, 2}, "abcd-": {2, 1}, "aaabc": {2, 0}, "abcd": {1, 1},
-	} {
-		zones := strings.Split(letters, "")
-		for i := range zones {
-			zones[i] = strings.Trim(zones[i], "-")
-		}
-		if got := SurvivalOf(zones, len(zones)); got != want {
-			t.Errorf("%s survives %+v, want %+v", letters, got, want)
-		}
-	}
-}
-
 // model.jobs checks the zones after every move.
 func TestAMergeKeepsTheZonesBetweenItsMoves(t *testing.T) {
 	m := newModel(t, 1, 6, 6, 2).zoned("abcabc")
