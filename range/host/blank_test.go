@@ -38,3 +38,30 @@ func TestRequestThatMeetsTheSplitIsAnswered(t *testing.T) {
 		}
 	}
 }
+
+// A leader that was elected after the split names a later index in its first append. It would answer a rejection with a snapshot.
+func TestBlankWaitsForItsSplitWhileTheLeftRangeAdvances(t *testing.T) {
+	c := connect(newReceiver(t, rangeAt(1, 1, "", "")))
+	c.cut(rangeAt(3, 1, "", "m"), rangeAt(3, 2, "m", "t"), rangeAt(2, 3, "t", ""))
+	rejectsWithin := func(ticks int) bool {
+		c.said = nil
+		for range ticks {
+			two := new(uint64(2))
+			c.Receive(2, 2, &raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: new(uint64(1)), To: two, Term: new(uint64(3))})
+			c.Receive(2, 2, &raftpb.Message{Type: raftpb.MsgApp.Enum(), From: new(uint64(1)), To: two, Term: new(uint64(3)), Index: new(uint64(9)), LogTerm: two})
+			c.Store.Tick()
+			c.run()
+		}
+		return slices.ContainsFunc(c.said, func(m *raftpb.Message) bool { return m.GetType() == raftpb.MsgAppResp && m.GetReject() })
+	}
+	if rejectsWithin(15) || !slices.Contains(c.nudged, 1) {
+		t.Fatalf("it has sent %v, and nudged %v", c.said, c.nudged)
+	}
+	c.appendSplit(1, 2, rangeAt(2, 1, "", "t"), rangeAt(2, 3, "t", ""))
+	if rejectsWithin(15) {
+		t.Error("it has given up although the left range has advanced")
+	}
+	if !rejectsWithin(15) {
+		t.Error("it still waits for a left range that stands still")
+	}
+}

@@ -151,6 +151,14 @@ func (s *Snapshots) hurryDeletions(group uint64, span rangepb.Span) bool {
 	return len(pending) > 0
 }
 
+// isReceiving reports whether a snapshot of a group is arriving.
+func (s *Snapshots) isReceiving(group uint64) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	_, ok := s.mu.receiving[group]
+	return ok
+}
+
 // supersede ends a transfer of the range by a leader before the term. Raft would discard that snapshot, and
 // its sender may be silent or slow.
 func (s *Snapshots) supersede(group, term uint64) {

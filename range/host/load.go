@@ -67,7 +67,7 @@ func (h *Host) loadBlank(id, replicaID uint64) (store.Member, error) {
 		return nil, notLoaded(h.Readers, id, err)
 	}
 	h.roster.load(id)
-	return &blankMember{Blank: p, host: h, id: id}, nil
+	return &blankMember{Blank: p, host: h, id: id, replicaID: replicaID, split: awaitedSplit{h: h, rangeID: id}}, nil
 }
 
 // notLoaded returns the store's error for a replica that could not be loaded. If another
@@ -161,22 +161,32 @@ func (m *member) Close(err error) {
 // blankMember is the place of a replica as the store drives it.
 type blankMember struct {
 	*replica.Blank
-	host *Host
-	id   uint64
+	host          *Host
+	id, replicaID uint64
 	// request is the last request for a vote or to append. The replica that takes the blank's
 	// place answers it again, because an answer may be lost in the change.
 	request *raftpb.Message
+	split   awaitedSplit
 }
 
-// Handle takes one item of the inbox.
+// Handle takes one item of the inbox. It ignores an append while a split may still begin the replica.
 func (m *blankMember) Handle(ev any) {
 	if msg, ok := ev.(*raftpb.Message); ok {
 		switch msg.GetType() {
 		case raftpb.MsgPreVote, raftpb.MsgVote, raftpb.MsgApp:
 			m.request = msg
 		}
+		if msg.GetType() == raftpb.MsgApp && msg.GetTo() == m.replicaID && m.split.isExpected(msg) {
+			return // the leader repeats it after each heartbeat
+		}
 	}
 	m.Blank.Handle(ev)
+}
+
+// Tick passes one heartbeat interval.
+func (m *blankMember) Tick() {
+	m.split.stalledTicks++
+	m.Blank.Tick()
 }
 
 // Flush stages into the round's batch.

@@ -200,7 +200,7 @@ func (o *OutgoingSnapshot) Done(err error) {
 		s.h.damaged(o.Group, err) // so that a good replica leads, and sends the next one
 	}
 	if err == nil {
-		log.Info("sent a snapshot")
+		log.Info("sent a snapshot", zap.Int64("bytes", o.versionBytes.Load()))
 	} else {
 		// Raft asks again, with each heartbeat: while the receiver has not applied the split
 		// that begins the range, for one.

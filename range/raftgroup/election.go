@@ -190,9 +190,6 @@ func (g *Group) CannotStand() bool {
 	return g.state != raft.StateLeader && (g.nonVoter || !g.onlyVoter && g.stalledTicks >= standTicks)
 }
 
-// ElectionTicks returns the shortest election timeout.
-func (g *Group) ElectionTicks() int { return g.election.ticks }
-
 // standTicks is half of the shortest election timeout by default.
 const standTicks = defaultElection / 2
 

@@ -143,3 +143,20 @@ func TestGroupWithALargeLogStaysAwake(t *testing.T) {
 		t.Error("it may not sleep after the truncation")
 	}
 }
+
+func TestSplitDoesNotShortenTheLogOfAnAbsentReplica(t *testing.T) {
+	limit := uint64(8 << 20)
+	n := outage(t, &limit)
+	n.writeMiB(t, 1, 1)
+	limit = 1
+	n.writeMiB(t, 1, 1)
+	n.nodes[3].down = false
+	n.tickLeader(t, 1, defaultElection)
+	n.checkAll(t)
+	if n.snapshots != 0 {
+		t.Errorf("%d snapshots for a replica that left before the split", n.snapshots)
+	}
+	n.nodes[3].down = true
+	n.writeMiB(t, 1, 2)
+	n.wantShortLogs(t, 1, 2)
+}

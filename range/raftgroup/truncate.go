@@ -19,8 +19,9 @@ type cutter struct {
 	// minEntries and minBytes are worth a cut: truncateEntries, or keepEntries if these are
 	// fewer, and truncateBytes. Less in tests.
 	minEntries, minBytes uint64
-	// limit is Config.LogLimit.
-	limit func() uint64
+	// limit is Config.LogLimit, and peakLimit the most that it has returned since a replica fell behind.
+	limit     func() uint64
+	peakLimit uint64
 	// leaderFirst is the first index of the leader's log in leaderTerm, or 0 if it has not said.
 	leaderFirst, leaderTerm uint64
 	// due asks for the truncation of a long log even if nothing is applied.
@@ -46,8 +47,20 @@ func (c *cutter) worth(log *raftlog.Log, at uint64) bool {
 	return at >= first && (at-first+1 >= c.minEntries || log.BytesTo(at) >= c.minBytes)
 }
 
+// limitForLaggard returns the limit of a log that a replica still needs. A split does not lower it: that replica
+// has the range as it was, and without the log it would need snapshots of both halves.
+func (c *cutter) limitForLaggard() uint64 {
+	limit := c.limit()
+	if limit == 0 || limit == math.MaxUint64 {
+		return limit
+	}
+	c.peakLimit = max(c.peakLimit, limit)
+	return c.peakLimit
+}
+
 // allows reports whether a log of this size may be retained for other replicas.
 func (c *cutter) allows(bytes uint64, snapshotUnderWay bool) bool {
+	limit := c.limitForLaggard()
 	if !c.budget.RowsFree() {
 		return false
 	}
@@ -55,7 +68,6 @@ func (c *cutter) allows(bytes uint64, snapshotUnderWay bool) bool {
 		return true
 	}
 	// If the log outgrew a slow snapshot, it would outgrow the next one too.
-	limit := c.limit()
 	return bytes <= limit || snapshotUnderWay && limit > 0
 }
 
@@ -72,6 +84,9 @@ func (g *Group) truncate(b *pebble.Batch) error {
 		needed, underWay := g.slowest(few)
 		if needed == math.MaxUint64 || needed < few && !g.cut.allows(g.log.Bytes(), underWay) {
 			needed = few
+		}
+		if needed >= few {
+			g.cut.peakLimit = 0
 		}
 		at = min(at, needed)
 	}

@@ -25,13 +25,7 @@ type Blank struct {
 	raft   *raftgroup.Driver
 	id     uint64
 	reload bool
-	// splitTicks is how much longer it expects the split. Meanwhile it ignores the first append
-	// of the range, because the leader would answer a rejection with a snapshot of all its data.
-	splitTicks int
 }
-
-// splitTimeouts is for how many election timeouts a Blank expects its split.
-const splitTimeouts = 2
 
 // Begun says that a split has begun the replica whose place a Blank holds. It is an inbox
 // item.
@@ -81,7 +75,6 @@ func NewBlank(cfg *Env, rangeID, replicaID uint64) (*Blank, error) {
 	return &Blank{
 		log:   cfg.Logger.With(zap.Uint64("range", rangeID), zap.Uint64("replica", replicaID)),
 		group: g, raft: raftgroup.NewDriver(g, cfg.Carrier), id: replicaID, reload: begun,
-		splitTicks: splitTimeouts * g.ElectionTicks(),
 	}, nil
 }
 
@@ -91,8 +84,6 @@ func (p *Blank) Handle(ev any) {
 	case *raftpb.Message, raftgroup.Received, raftgroup.Sent:
 		if m, ok := ev.(*raftpb.Message); ok && m.GetTo() > p.id {
 			p.reload = true // this replica was removed, and the node has a later one
-		} else if ok && p.splitTicks > 0 && m.GetType() == raftpb.MsgApp && m.GetIndex() == raftlog.InitialIndex {
-			return // the leader repeats it after each heartbeat
 		}
 		if err := p.raft.Handle(ev); err != nil {
 			p.log.Debug("raft message dropped", zap.Error(err))
@@ -130,7 +121,6 @@ func (p *Blank) Flush(b *pebble.Batch, round Round) {
 // Tick lets it forget a leader that is silent, for until then it votes for nobody else. A
 // replica without entries never stands for election itself.
 func (p *Blank) Tick() {
-	p.splitTicks = max(p.splitTicks-1, 0)
 	_ = p.group.Tick() // the group keeps its fault for the next Flush
 }
 
