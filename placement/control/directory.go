@@ -68,7 +68,9 @@ func (d *Directory) Split(left, right Range) {
 		loadAtMove: x.loadAtMove, bytesAtSpread: x.bytesAtSpread, cause: x.cause, divided: ordered.Divides,
 	}
 	x.goal, y.goal = x.goal.Divide(ordered)
+	formerBytes := max(x.figures.lag.formerBytes, x.figures.bytes)
 	x.Range, x.figures, x.splitOrders = left, x.figures.part(share, now), splitOrders{}
+	x.figures.lag.formerBytes = formerBytes
 	x.figures.splitByLoad, y.figures.splitByLoad = byLoad, byLoad
 	d.reconciler.splitOff(d.table.insert(y))
 	d.reconciler.enqueue(d.table.get(left.Desc.RangeId)) // It may lie within one rule now.
@@ -133,6 +135,7 @@ func (d *Directory) ReplicasReported(id uint64, progress []*rangepb.ReplicaProgr
 		}
 	}
 	d.judgeLearners(x, progress, caughtUp)
+	d.judgeVoters(x, progress)
 	if !slices.Equal(caughtUp, x.caughtUp) {
 		d.table.edit(x).caughtUp = caughtUp
 	}
@@ -144,18 +147,14 @@ func (d *Directory) StoreReported(nodeID uint64, report *placementpb.StoreReport
 	if d.view.records().Committed.Get(nodeID) == nil {
 		return
 	}
-	complete := !slices.ContainsFunc(d.view.members, func(m planner.Member) bool { return m.Down })
 	for _, st := range report.Ranges {
 		x := d.table.get(st.RangeId)
 		if x == nil || x.Desc.Epoch != st.Epoch || x.Desc.ReplicaOn(nodeID) == nil {
 			continue
 		}
 		if !x.figures.has(nodeID, st) {
-			f := d.table.measure(x)
-			f.take(x.Desc.ReplicaOn(nodeID), st, d.view.now)
-			if complete {
-				f.missed = 0
-			}
+			d.table.measure(x).take(x.Desc.ReplicaOn(nodeID), st, d.view.now)
+			d.watchLag(x, nodeID)
 		}
 		if st.Overloaded {
 			d.table.measure(x).overloadedOn = nodeID

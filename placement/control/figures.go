@@ -78,8 +78,7 @@ type rangeFigures struct {
 	mostBytes int64
 
 	writes, writeBytes float32
-	// missed is the bytes written since the last report that came while no member was down.
-	missed float64
+	lag                lag
 	// reads are those of each replica that has any.
 	reads []nodeRate
 	// load follows the writes slowly, and readLoad the reads of all replicas. busyAt is when the range
@@ -125,7 +124,7 @@ func (f rangeFigures) at(now planner.Millis) rangeFigures {
 	if current > calmLoad || f.splitByLoad && current+reads > calmHalfLoad {
 		f.busyAt = now
 	}
-	f.missed += float64(f.writeBytes) * float64(now-f.asOf) / float64(planner.Second)
+	f.lag.missed += float64(f.writeBytes) * float64(now-f.asOf) / float64(planner.Second)
 	f.asOf = now
 	return f
 }
@@ -135,7 +134,7 @@ func (f rangeFigures) part(share float64, now planner.Millis) rangeFigures {
 	f = f.at(now)
 	return rangeFigures{
 		bytes: int64(share * float64(f.bytes)), sized: f.sized, writes: float32(share) * f.writes, writeBytes: float32(share) * f.writeBytes,
-		load: share * f.load, readLoad: share * f.readLoad, missed: f.missed, leader: f.leader, busyAt: now, asOf: now, changedAt: now,
+		load: share * f.load, readLoad: share * f.readLoad, lag: lag{behindUntil: f.lag.behindUntil, missed: f.lag.missed}, leader: f.leader, busyAt: now, asOf: now, changedAt: now,
 	}
 }
 
@@ -151,7 +150,7 @@ func (f rangeFigures) joined(g rangeFigures, now planner.Millis) rangeFigures {
 	f, g = f.at(now), g.at(now)
 	return rangeFigures{
 		bytes: f.bytes + g.bytes, sized: f.sized && g.sized, writes: f.writes + g.writes, writeBytes: f.writeBytes + g.writeBytes,
-		load: f.load + g.load, readLoad: f.readLoad + g.readLoad, missed: f.missed + g.missed, leader: f.leader, busyAt: max(f.busyAt, g.busyAt), asOf: now, changedAt: now,
+		load: f.load + g.load, readLoad: f.readLoad + g.readLoad, leader: f.leader, busyAt: max(f.busyAt, g.busyAt), asOf: now, changedAt: now,
 	}
 }
 

@@ -9,15 +9,9 @@ import (
 
 // This file limits the size of a range for the sake of its snapshots. Nothing else does, unless range-max-bytes is set.
 
-const (
-	// A range is cut into pieces once a member that is away has missed one part in missedShare of it, or of mostReplayed. The member is
-	// then about to need a snapshot, whose size bounds the pause of the range if its quorum needs that member.
-	// A range that has missed less is not split, because its new part would need a snapshot in place of a cheaper replay.
-	missedShare, mostReplayed = 4, 4 << 30
-	// fittingRanges bounds the splits for free disk space, which would otherwise cut a large and nearly full volume into
-	// hundreds of thousands of ranges. A member gets at most twice as many on average.
-	fittingRanges = 128
-)
+// fittingRanges bounds the splits for free disk space, which would otherwise cut a large and nearly full volume into
+// hundreds of thousands of ranges. A member gets at most twice as many on average.
+const fittingRanges = 128
 
 // snapshotRefused has a range split, because a replica's disk cannot take its snapshot.
 func (d *Directory) snapshotRefused(rangeID uint64, to *rangepb.Replica) {
@@ -35,8 +29,8 @@ func (f *rangeFigures) refused(now planner.Millis) bool {
 	return now < f.refusedUntil && f.mostBytes > f.refusedAbove
 }
 
-// sizeLimits returns a function that gives planner.Range.MaxBytes, from a range's current figures.
-func (s *snapshot) sizeLimits() func(*rangeState, rangeFigures) int64 {
+// limitSizes returns a function that sets MaxBytes and BuriesSplits of a range, from its current figures.
+func (s *snapshot) limitSizes() func(*planner.Range, rangeFigures) {
 	// takes has the size of range whose snapshots each member that stays can take, and tightest the least of them.
 	takes, tightest, down := map[uint64]int64{}, int64(math.MaxInt64), map[uint64]bool{}
 	for _, m := range s.members {
@@ -50,25 +44,25 @@ func (s *snapshot) sizeLimits() func(*rangeState, rangeFigures) int64 {
 	for _, x := range s.ranges {
 		heldBytes += x.figures.bytes * int64(len(x.Desc.Replicas)) / int64(max(len(s.members), 1))
 	}
-	return func(x *rangeState, f rangeFigures) int64 {
+	return func(r *planner.Range, f rangeFigures) {
 		fits, absent := int64(math.MaxInt64), false
-		for _, r := range x.Desc.Replicas {
-			if bytes, stays := takes[r.NodeId]; stays {
+		for _, replica := range r.Desc.Replicas {
+			if bytes, stays := takes[replica.NodeId]; stays {
 				fits = min(fits, bytes)
 			}
-			absent = absent || down[r.NodeId]
+			absent = absent || down[replica.NodeId]
 		}
-		if len(x.Desc.Replicas) < s.layout.For(x.Desc).Replicas() { // any member may be the next to get it
+		if len(r.Desc.Replicas) < s.layout.For(r.Desc).Replicas() { // any member may be the next to get it
 			fits = tightest
 		}
-		snapshotSoon := missedShare*f.missed > float64(min(f.bytes, mostReplayed))
-		switch limit := max(fits, heldBytes/fittingRanges); {
-		case len(takes) < 2 || absent && !snapshotSoon: // nobody sends a snapshot, or a replay is cheaper
-			return 0
-		case absent:
-			return min(limit, planner.PieceBytes)
-		default:
-			return limit
+		limit, lags := max(fits, heldBytes/fittingRanges), absent || f.lag.isBehind(s.now)
+		switch {
+		case len(takes) < 2: // nobody sends a snapshot
+		case lags && (f.outrunsAVoter() || f.snapshotIsNear()):
+			r.MaxBytes = min(limit, planner.PieceBytes)
+			r.BuriesSplits = f.outrunsAVoter() && f.lag.formerBytes > planner.PieceBytes*3/2
+		case !absent: // An absent member replays the log, whatever its space.
+			r.MaxBytes = limit
 		}
 	}
 }

@@ -62,7 +62,7 @@ func (s *snapshot) cluster(thorough bool) *planner.Cluster {
 		}
 	}
 	// Every replica has its part of the reads. Splits and moves spread them only over further members.
-	readsCount, sizeLimit := s.now < s.readsCountUntil, s.sizeLimits()
+	readsCount, limitSize := s.now < s.readsCountUntil, s.limitSizes()
 	for i, x := range s.ranges {
 		f := x.figures.at(s.now)
 		work := f.load
@@ -72,11 +72,12 @@ func (s *snapshot) cluster(thorough bool) *planner.Cluster {
 		c.Ranges[i] = planner.Range{
 			Group: x.toCopy(!c.Paused, s.now), Load: work, LoadAtMove: x.loadAtMove, BytesAtSpread: x.bytesAtSpread, Leader: f.leader,
 			Indivisible: x.indivisible(), Uncuttable: x.uncuttable(s.now), EvenlyLoaded: f.evenOn != 0, Divided: x.divided,
-			MaxBytes: sizeLimit(x, f), Refused: f.refused(s.now),
-			Calm: s.now - f.busyAt, Fresh: f.changedAt != 0 && s.now < f.changedAt+freshFor, Sized: f.sized, Measured: f.epoch == x.Desc.Epoch,
+			Refused: f.refused(s.now),
+			Calm:    s.now - f.busyAt, Fresh: f.changedAt != 0 && s.now < f.changedAt+freshFor, Sized: f.sized, Measured: f.epoch == x.Desc.Epoch,
 			Overloaded: s.overloaded(x), SplitOrdered: s.now < x.splitOrders.again, Pinned: s.now < x.pinnedUntil, StartPinned: x.StartPinned,
 			MergeRequested: s.mergeRequested(i), Merging: x.Merging, MergeDeferred: s.now < x.mergeBackoff.until,
 		}
+		limitSize(&c.Ranges[i], f)
 	}
 	return c
 }

@@ -213,9 +213,13 @@ func (c *class) allows(s *set) bool {
 }
 
 // draftGoals gives goals to the ranges of each class that has none left. Load comes first, and the bytes are evened out around it.
+// A draft without a member that is back in a moment would move data twice, so only a full disk does not wait for it.
 func (s *step) draftGoals() {
 	for _, m := range []measure{byLoad, byBytes} {
 		for _, d := range s.domains {
+			if len(d.silent) > 0 && !slices.ContainsFunc(d.takers, func(n int) bool { return s.Members[n].Excess > 0 }) {
+				continue
+			}
 			if c := s.newClass(d, m, s.awaitingDraft(d, m)); c != nil {
 				c.balance(func(i int, goal *Goal) { s.goals[i] = goal })
 			}

@@ -23,8 +23,9 @@ type domain struct {
 	// ranges are indexes into Cluster.Ranges, in key order. They lie wholly under the rule.
 	ranges      []int
 	bytes, load float64
-	// takers are indexes into the layout's members.
-	takers []int
+	// takers are indexes into the layout's members. silent are the members that would be takers if they were heard,
+	// and may be back in a moment.
+	takers, silent []int
 	// zones numbers the zone of each member. A member without a zone has a number of its own.
 	zones []int
 	// zoneLimit is the fewest replicas of a range that the takers' fullest zone must have.
@@ -71,7 +72,11 @@ func newDomain(l Layout) *domain {
 	needsZone := l.Reachable().Zones > 0 && countMembers(l.members, func(m *Member) bool { return l.isCandidate(m) && m.Zone != "" }) >= l.voters
 	var total, most float64
 	for i := range l.members {
-		if m := &l.members[i]; m.accepts() && !m.Unreported && l.admits(m) && (m.Zone != "" || !needsZone) {
+		switch m := &l.members[i]; {
+		case m.Unreported || !l.admits(m) || m.Zone == "" && needsZone:
+		case m.isBrieflySilent():
+			d.silent = append(d.silent, i)
+		case m.accepts():
 			d.takers = append(d.takers, i)
 			d.hasLeaders = d.hasLeaders || l.leaders != nil && l.prefers(m)
 			total, most = total+m.Load, max(most, m.Load)

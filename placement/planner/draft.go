@@ -126,7 +126,7 @@ func (c *class) couldMerge(i, j int) bool {
 // goalsOf returns the goal of each range that a finished draft changes, by its index.
 func (d *draft) goalsOf(cause Cause, visit func(index int, goal *Goal)) {
 	for rest := d.segments; len(rest) > 0; {
-		goal, changed := &Goal{Cause: cause, measure: d.measure, takers: len(d.takers)}, false
+		goal, changed := &Goal{Cause: cause, measure: d.measure, takers: len(d.takers) + len(d.domain.silent)}, false
 		first, last := rest[0], set{}
 		for ; len(rest) > 0 && rest[0].index == first.index; rest = rest[1:] {
 			s := &rest[0]

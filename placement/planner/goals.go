@@ -85,10 +85,10 @@ func (g *Goal) between(from, to float64) *Goal {
 	return &side
 }
 
-// reviewGoals drops the goals that are reached, or that no longer hold.
+// reviewGoals drops the goals that are reached, or that no longer hold. They outlast a member's restart.
 func (s *step) reviewGoals() {
 	for i, goal := range s.goals {
-		if goal != nil && !(s.isCurrent(i) && s.canAdvance(i)) {
+		if goal != nil && !(s.isCurrent(i) && (len(s.domainOf[i].silent) > 0 || s.canAdvance(i))) {
 			s.goals[i] = nil
 		}
 	}
@@ -98,13 +98,13 @@ func (s *step) reviewGoals() {
 // would leave a new one empty until all are reached.
 func (s *step) isCurrent(i int) bool {
 	r, goal, d := &s.Ranges[i], s.goals[i], s.domainOf[i]
-	if d == nil || goal.takers != len(d.takers) || r.Merging {
+	if d == nil || goal.takers != len(d.takers)+len(d.silent) || r.Merging {
 		return false
 	}
 	for _, p := range goal.parts {
 		isTaker := func(node uint64) bool {
 			at, known := s.layout.index[node]
-			return known && slices.Contains(d.takers, at)
+			return known && (slices.Contains(d.takers, at) || slices.Contains(d.silent, at))
 		}
 		if len(p.nodes) != d.layout.voters || slices.ContainsFunc(p.nodes, func(node uint64) bool { return !isTaker(node) }) {
 			return false

@@ -60,7 +60,7 @@ func (s *step) keepsApart(i int) separator {
 	case s.goals[i] != nil || s.goals[i+1] != nil:
 		return "one of them is to move"
 	case exceeds(x.MaxBytes) || exceeds(y.MaxBytes):
-		return "together they would be too large for a snapshot to a member that is absent or short of space"
+		return "together they would be too large for a snapshot to a member that is behind or short of space"
 	case s.MaxBytes > 0 && bytes >= s.MaxBytes/mergeDivisor:
 		return "together they have more than a quarter of range-max-bytes"
 	case idle && (s.MaxBytes > 0 || float64(bytes) < s.leastBytesGap()):

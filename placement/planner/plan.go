@@ -71,6 +71,9 @@ type Range struct {
 	Load float64
 	// MaxBytes, unless it is 0, is a size limit for the sake of its snapshots.
 	MaxBytes int64
+	// BuriesSplits: it is being written, and its log has splits that a lagging voter needs. Once that log is
+	// dropped, the voter needs snapshots of all the ranges that were split off.
+	BuriesSplits bool
 	// Refused: a member has refused its snapshot as too large, so it is split, even during a copy.
 	Refused bool
 	// LoadAtMove is what Load was when a plan last moved it, or 0.
@@ -229,7 +232,7 @@ func (s *step) saturated() bool {
 func (s *step) canReceive(m *Member) bool {
 	t := s.incoming[m.NodeID]
 	quick := !s.heat.linkFull && t.ranges < maxIncoming && t.bytes < smallBytes
-	return !s.saturated() && (!s.paced || !m.Unreported && (t.ranges < 2 || quick))
+	return m.Heard && !s.saturated() && (!s.paced || !m.Unreported && (t.ranges < 2 || quick))
 }
 
 // canSend reports whether the leader of a range may begin another move for balance.

@@ -246,3 +246,17 @@ func TestRandomClustersComeToRest(t *testing.T) {
 		m.wantVoters(min(m.Replicas, len(m.Members)))
 	}
 }
+
+func TestARestartDuringGrowthWastesNoCopy(t *testing.T) {
+	m := newStore(t, 6, 4*gib)
+	for i := range 60 {
+		for at := range m.Members {
+			m.Members[at].Heard = i%2 == 0 || at != i/2%6
+		}
+		m.step()
+	}
+	m.Members[5].Heard = true
+	if m.wantRest(2); m.copied > 6*gib*21/20 {
+		t.Errorf("%d MiB were copied, and 6 GiB are necessary", m.copied/mib)
+	}
+}

@@ -76,7 +76,9 @@ func (s *step) splitOf(i int) (Split, Cause) {
 	case s.MaxBytes > 0 && r.Bytes > s.MaxBytes:
 		return half, Cause{rangepb.MoveReason_MOVE_REASON_BYTES, fmt.Sprintf("it has %s, and range-max-bytes is %s", sizeText(r.Bytes), sizeText(s.MaxBytes))}
 	case r.Refused, r.MaxBytes > 0 && r.Bytes > r.MaxBytes:
-		return half, Cause{rangepb.MoveReason_MOVE_REASON_DISK_SPACE, fmt.Sprintf("its %s are too much for one snapshot to a member that is absent or short of space", sizeText(r.Bytes))}
+		return half, Cause{rangepb.MoveReason_MOVE_REASON_DISK_SPACE, fmt.Sprintf("its %s are too much for one snapshot to a member that is behind or short of space", sizeText(r.Bytes))}
+	case s.needsNewLog(r):
+		return Split{Key: justAfter(r.Desc.Start)}, Cause{rangepb.MoveReason_MOVE_REASON_BYTES, "a member that is behind needs its log, so the writes go to a new one"}
 	case goal == nil && s.needsTrim(i) && !r.Fresh:
 		return Split{ByLoad: true, Trim: true}, s.loadCause(r, "a saturated member, and its hot keys are to move without the cold ones")
 	case r.Overloaded:
@@ -86,6 +88,14 @@ func (s *step) splitOf(i int) (Split, Cause) {
 	}
 	return Split{}, Cause{}
 }
+
+// needsNewLog reports whether nearly all keys of a range should go to a new one. Release 0.9.0 takes no key from an order.
+func (s *step) needsNewLog(r *Range) bool {
+	return r.BuriesSplits && r.Measured && !s.Upgrading && r.Desc.Span().Contains(justAfter(r.Desc.Start))
+}
+
+// justAfter returns a boundary close behind a key. It avoids "\x00", which etcd's requests use for the end of all keys.
+func justAfter(key []byte) []byte { return append(slices.Clip(key), 1) }
 
 // loadCause returns the cause of a split by load. on names what the range runs on.
 func (s *step) loadCause(r *Range, on string) Cause {

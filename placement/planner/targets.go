@@ -46,6 +46,11 @@ func (g *Group) weight() int64 { return g.Bytes + replicaOverhead }
 // accepts reports whether replicas may move to the member, space apart.
 func (m *Member) accepts() bool { return m.Role == roleVoter && m.Heard && !m.Draining && !m.Unfit }
 
+// isBrieflySilent reports whether the member would accept replicas if it were heard, and has not been down for long.
+func (m *Member) isBrieflySilent() bool {
+	return m.Role == roleVoter && !m.Heard && !m.Stalled && !m.Lost && !m.Draining && !m.Unfit
+}
+
 func (m *Member) add(g *Group, load float64, copies int) {
 	m.Replicas += copies
 	m.Bytes += int64(copies) * g.weight()

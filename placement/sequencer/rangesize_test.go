@@ -5,6 +5,7 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/capacity/diskspace"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
 func TestOnlyASetLimitSplitsARangeForItsSize(t *testing.T) {
@@ -33,30 +34,41 @@ func TestOnlyASetLimitSplitsARangeForItsSize(t *testing.T) {
 	}
 }
 
-func TestALargeRangeIsSplitOnceAnAbsentMemberHasMissedMuchOfIt(t *testing.T) {
+// reportWrites has node 1 report all ranges with a size and a rate for some ticks, while node 3 lags or not.
+func (m *elasticModel) reportWrites(ticks int, lags bool, bytes uint64, writeBytes float32) {
+	m.amend = func(_ *placementpb.ReplicaPoll, all []*rangepb.ReplicaProgress) {
+		all[2].CaughtUp = all[2].CaughtUp && !lags
+	}
+	for i := range ticks {
+		report := &placementpb.StoreReport{DiskFree: 1 << 40}
+		for _, r := range m.state.Ranges() {
+			report.Ranges = append(report.Ranges, &placementpb.RangeStats{
+				RangeId: r.Desc.RangeId, Epoch: r.Desc.Epoch, Bytes: bytes + uint64(i), WriteBytesPerSecond: writeBytes,
+			})
+		}
+		m.send(1, &placementpb.ToSequencer{Body: &placementpb.ToSequencer_StoreReport{StoreReport: report}})
+		m.tick()
+	}
+}
+
+func TestALargeRangeIsSplitOnceAVoterHasMissedMoreThanAShortReplay(t *testing.T) {
 	for name, c := range map[string]struct {
-		down       bool
+		down, lags bool
 		writeBytes float32
 		splits     bool
 	}{
-		"all are up":    {false, 50 << 20, false},
-		"little missed": {true, 10 << 20, false},
-		"much missed":   {true, 50 << 20, true},
+		"all keep up":             {writeBytes: 50 << 20},
+		"little missed":           {down: true, writeBytes: 256 << 10},
+		"much missed":             {down: true, writeBytes: 1 << 20, splits: true},
+		"a live voter lags":       {lags: true, writeBytes: 1 << 20, splits: true},
+		"it lags by a few writes": {lags: true, writeBytes: 256 << 10},
 	} {
-		m := newElasticModel(t, 1, 4, 5, 1)
+		m := newElasticModel(t, 1, 3, 3, 1)
 		m.down[3] = c.down
-		for i := range 300 {
-			report := &placementpb.StoreReport{DiskFree: 1 << 40}
-			for _, r := range m.state.Ranges() {
-				report.Ranges = append(report.Ranges, &placementpb.RangeStats{
-					RangeId: r.Desc.RangeId, Epoch: r.Desc.Epoch, Bytes: 3<<30 + uint64(i), WriteBytesPerSecond: c.writeBytes,
-				})
-			}
-			m.send(1, &placementpb.ToSequencer{Body: &placementpb.ToSequencer_StoreReport{StoreReport: report}})
-			m.tick()
-		}
+		m.deliver(&placementpb.FromSequencer{Body: &placementpb.FromSequencer_Wake{Wake: &placementpb.Wake{RangeId: 1}}})
+		m.reportWrites(300, c.lags, 300<<30, c.writeBytes)
 		if m.splitOrders > 0 != c.splits {
-			t.Errorf("%s: %d orders to split 3 GiB", name, m.splitOrders)
+			t.Errorf("%s: %d orders to split 300 GiB", name, m.splitOrders)
 		}
 	}
 }

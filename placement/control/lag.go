@@ -1,0 +1,69 @@
+package control
+
+import (
+	"slices"
+
+	"github.com/hawser-kv/hawser/placement/planner"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+)
+
+// This file prepares a long range for the moment when its quorum needs a voter that lags. Writes to all its keys would then
+// wait for all that the voter has missed. So the written keys are cut into pieces early, while the log before the splits is short.
+
+const (
+	// toleratedLag is replayed in about the time of an election.
+	toleratedLag = 16 << 20
+	// A voter that has missed one part in missedShare of a range, or of mostReplayed, is about to need a snapshot.
+	missedShare, mostReplayed = 4, 4 << 30
+	// lagMemory is how long a report holds. A range that is no longer written gets no further one.
+	lagMemory = 10 * planner.Second
+)
+
+// lag is what the slowest voter of a range lacks.
+type lag struct {
+	// behindUntil is the end of lagMemory, if some voter had not caught up at the leader's last report.
+	behindUntil planner.Millis
+	// missed is the bytes written since no voter was behind or down, also before a split.
+	missed float64
+	// formerBytes is the size that the range had before its splits in that time, or 0. Its log has those splits.
+	formerBytes int64
+}
+
+func (l *lag) isBehind(now planner.Millis) bool { return now < l.behindUntil }
+
+// hasAbsentVoter reports whether a voter of a range is on a member that is down.
+func (v *view) hasAbsentVoter(d *rangepb.RangeDescriptor) bool {
+	return slices.ContainsFunc(d.Replicas, func(r *rangepb.Replica) bool { return !r.Learner && v.member(r.NodeId).Down })
+}
+
+// watchLag follows a node's new figures of a range. It asks the leader of a written range for the progress of the
+// others if that could lead to a cut, or end one.
+func (d *Directory) watchLag(x *rangeEntry, nodeID uint64) {
+	f := d.table.measure(x)
+	behind := f.lag.isBehind(d.view.now)
+	if !behind && !d.view.hasAbsentVoter(x.Desc) {
+		f.lag = lag{}
+	}
+	if nodeID == f.leader && !x.active && f.writeBytes > 0 && (f.bytes > planner.PieceBytes || behind) {
+		d.host.PollReplicas(x.id(), false)
+	}
+}
+
+// judgeVoters takes the progress of a range's voters.
+func (d *Directory) judgeVoters(x *rangeEntry, progress []*rangepb.ReplicaProgress) {
+	var until planner.Millis
+	if slices.ContainsFunc(progress, func(p *rangepb.ReplicaProgress) bool { return !p.Learner && !p.CaughtUp }) {
+		until = d.view.now + lagMemory
+	}
+	if until != x.figures.lag.behindUntil {
+		d.table.measure(x).lag.behindUntil = until
+	}
+}
+
+// outrunsAVoter reports whether a range is being written, and a voter has missed more than a short replay.
+func (f *rangeFigures) outrunsAVoter() bool { return f.writeBytes > 0 && f.lag.missed > toleratedLag }
+
+// snapshotIsNear reports whether a voter has missed so much that the log may soon be dropped.
+func (f *rangeFigures) snapshotIsNear() bool {
+	return missedShare*f.lag.missed > float64(min(f.bytes, mostReplayed))
+}
