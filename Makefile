@@ -35,6 +35,7 @@ CRASH_FAULTS ?= 300
 CRASH_KEYS   ?= 100000
 MUTANTS      ?=
 MUTANT_CPU   ?= 10m
+STORE_MIB    ?= 4096
 NODES        ?= 3
 BENCHCOUNT   ?= 6
 # A round-trip time between the members of test clusters, such as 2ms.
@@ -233,6 +234,11 @@ many-members: build bin/releases/$(RELEASE)/hawser ## under load: grow to thirty
 	HAWSER_BINARY=$(CURDIR)/bin/hawser HAWSER_RELEASES=$(CURDIR)/bin/releases HAWSER_MANY_MEMBERS=1 \
 		go test -count=1 -v -p 1 -timeout $(LONG_TIMEOUT) -run '^Test(ThirtyMembers|ThirtyStarved|TwelveMembers|ManyWatchers)' $(TESTFLAGS) ./tests/bench/{kube,traffic} ./tests/e2e/upgrade ./tests/e2e/crash
 
+.PHONY: large-stores
+large-stores: build ## stores of STORE_MIB are loaded, grow, fill unequal volumes and catch up (needs user namespaces, and three times that in memory)
+	HAWSER_BINARY=$(CURDIR)/bin/hawser HAWSER_STORE_MIB=$(STORE_MIB) \
+		go test -count=1 -vet=off -v -exec 'unshare --map-root-user --mount' -timeout $(LONG_TIMEOUT) $(TESTFLAGS) ./tests/bench/scaling
+
 REQUIRE_RELEASE = git cat-file -e '$*^{commit}' 2>/dev/null || { \
 	echo "Release $* is not in this checkout's history. Use a full clone, or run 'git fetch --unshallow'." >&2; exit 1; }
 
@@ -381,7 +387,7 @@ bench-programs:
 	$(MAKE) build STATIC=$(or $(STATIC),1) COMMIT=$(subst $() ,,$(BENCH_COMMIT))
 	go build -o bin/benchmarks/ ./tests/bench
 
-.PHONY: bench bench-soak bench-large bench-quick bench-release bench-neighbour bench-micro
+.PHONY: bench bench-soak bench-large bench-quick bench-release bench-stores bench-neighbour bench-micro
 bench: bench-programs ## measure and publish all figures but the next two; resumes if interrupted (80 minutes; needs root and iproute2)
 	bin/benchmarks/bench $(BENCHFLAGS)
 
@@ -397,6 +403,9 @@ bench-quick: bench-programs ## check those three with tiny sizes; writes to bin/
 bench-release: build bin/releases/$(RELEASE)/hawser ## the README's benchmarks at small sizes, in turn with the latest release (needs root and iproute2)
 	go build -o bin/benchmarks/ ./tests/bench
 	bin/benchmarks/bench -previous bin/releases/$(RELEASE)/hawser $(BENCHFLAGS)
+
+bench-stores: ## the same for stores of 4 GiB: their rate of puts, a repair, and the pause when a quorum needs a lagging member
+	$(MAKE) bench-release BENCHFLAGS='-run large-beside-tiny,repair,lagging-quorum,lagging-quorum-six $(BENCHFLAGS)'
 
 bench-neighbour: build ## check a quiet tenant beside one that misbehaves
 	go run ./tests/bench/tenants -parts neighbour $(BENCHFLAGS)

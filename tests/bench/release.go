@@ -7,8 +7,10 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/hawser-kv/hawser/tests/bench/harness"
+	"github.com/hawser-kv/hawser/tests/bench/scaling"
 )
 
 // headline is a section at small sizes, with the figures of one column that two builds are compared by.
@@ -45,6 +47,27 @@ var headlines = []headline{
 		harness.Sizes{Rounds: 1, Keys: 1000, Settle: 5 * second, Time: 90 * second, Period: 20 * second, Skip: []string{"3 members", "12 members", "Gets"}},
 		[]string{"Puts"},
 	},
+	{
+		"large-beside-tiny", harness.Hawser, harness.Sizes{Rounds: 1, MB: 4096, Keys: 20_000, Time: 2 * minute, Period: minute},
+		[]string{scaling.RelativeRate},
+	},
+	{"repair", harness.Hawser, harness.Sizes{Rounds: 1, MB: 4096, Settle: 5 * second}, []string{scaling.RepairTime}},
+	{"lagging-quorum", harness.Hawser, harness.Sizes{Rounds: 1, MB: 4096}, pauseFigures},
+	{"lagging-quorum-six", harness.Hawser, harness.Sizes{Rounds: 1, MB: 4096}, pauseFigures},
+}
+
+var pauseFigures = []string{scaling.ShortWritten, scaling.ShortOthers, scaling.LongWritten, scaling.LongOthers}
+
+// largeStores are sections that only compare two builds.
+var largeStores = []section{
+	largeStore("large-beside-tiny", scaling.LargeBesideTiny),
+	largeStore("repair", scaling.Repair),
+	largeStore("lagging-quorum", scaling.LaggingQuorum(3)),
+	largeStore("lagging-quorum-six", scaling.LaggingQuorum(6)),
+}
+
+func largeStore(name string, run func(context.Context, *harness.Run) error) section {
+	return section{name: name, run: run, ownCommand: "make bench-stores", plan: func(harness.Sizes) time.Duration { return 10 * minute }}
 }
 
 func headlineOf(s section) (headline, bool) {
@@ -55,7 +78,7 @@ func headlineOf(s section) (headline, bool) {
 }
 
 func headlineSections() []section {
-	return slices.DeleteFunc(slices.Clone(sections), func(s section) bool {
+	return slices.DeleteFunc(slices.Concat(sections, largeStores), func(s section) bool {
 		_, has := headlineOf(s)
 		return !has
 	})

@@ -69,39 +69,73 @@ func layouts(spec harness.Spec, sizes ...int) []harness.Spec {
 	return specs
 }
 
+// cpuShare is the part of a core that a rationed member has.
+const cpuShare = 0.09
+
+var smallPuts = work{name: "Puts of 256 B", request: put, valueBytes: 256}
+
 // CappedCPU gives each member 9% of a core.
 func CappedCPU(ctx context.Context, r *harness.Run) error {
-	const share, clients = 0.09, 64
-	// The rationer needs a processor at once, however busy the clients are.
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(runtime.NumCPU() + 1))
 	spec := harness.Spec{Launcher: func(binary string) (string, error) {
 		dir, err := os.MkdirTemp(r.Dir, "launcher-")
 		if err != nil {
 			return "", err
 		}
-		return launcher(dir, binary, share)
+		return launcher(dir, binary, cpuShare)
 	}}
 	works := []work{
-		{name: "Puts of 256 B", request: put, valueBytes: 256},
+		smallPuts,
 		{name: "Guarded updates of 2 KB, with three watchers", request: update, valueBytes: 2048, watchers: 3},
 		{name: "Transactions of two small puts", request: putTwo, valueBytes: 256},
 		{name: "Gets", request: get, valueBytes: 256},
 	}
 	return eachWork(ctx, r, layouts(spec, 3, 9), works, func(all []*harness.Cluster, w work) error {
-		rations := &rationer{share: share}
-		for _, c := range all {
-			for _, m := range c.Members {
-				if err := rations.add(m); err != nil {
-					return err
-				}
+		return saturateRationed(ctx, r, all, w)
+	})
+}
+
+// saturateRationed is saturate while each member has cpuShare.
+func saturateRationed(ctx context.Context, r *harness.Run, all []*harness.Cluster, w work) error {
+	const clients = 64
+	// The rationer needs a processor at once, however busy the clients are.
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(runtime.NumCPU() + 1))
+	rations := &rationer{share: cpuShare}
+	for _, c := range all {
+		for _, m := range c.Members {
+			if err := rations.add(m); err != nil {
+				return err
 			}
 		}
-		var rationing sync.WaitGroup
-		defer rationing.Wait()
-		ctx, cancel := context.WithCancelCause(ctx)
-		defer cancel(nil)
-		rationing.Go(func() { cancel(rations.run(ctx)) })
-		return saturate(ctx, r, all, w, clients)
+	}
+	var rationing sync.WaitGroup
+	defer rationing.Wait()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	rationing.Go(func() { cancel(rations.run(ctx)) })
+	return saturate(ctx, r, all, w, clients)
+}
+
+// RelativeRate is the figure of LargeBesideTiny.
+const RelativeRate = "Puts with a large store, relative to a tiny one"
+
+// LargeBesideTiny compares the puts of CappedCPU on two clusters of nine members, one of which also holds Sizes.MB.
+func LargeBesideTiny(ctx context.Context, r *harness.Run) error {
+	// The members get their quota after the fill, so that its copies do not crawl.
+	spec := layouts(harness.Spec{Launcher: func(binary string) (string, error) { return launcher(r.Dir, binary, 1) }}, 9)[1]
+	return eachWork(ctx, r, []harness.Spec{spec.Named("large"), spec.Named("tiny")}, []work{smallPuts}, func(all []*harness.Cluster, w work) error {
+		if err := fillAndRest(ctx, all[0], r.MB); err != nil {
+			return err
+		}
+		if err := restartWithQuota(ctx, r.Dir, r.Hawser, cpuShare, all...); err != nil {
+			return err
+		}
+		if err := saturateRationed(ctx, r, all, w); err != nil {
+			return err
+		}
+		large, _ := r.Values("large", w.name)
+		tiny, _ := r.Values("tiny", w.name)
+		r.Compare(harness.Hawser, RelativeRate, 100*harness.Median(large)/harness.Median(tiny), "% of the puts"+harness.PerSecond)
+		return nil
 	})
 }
 
