@@ -1,6 +1,7 @@
 package scaling
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -28,9 +29,10 @@ func threeReplicas(members int) harness.Spec {
 	return harness.Spec{Name: harness.Hawser, Members: members, HawserFlags: []string{"--replicas", "3"}}
 }
 
-// sparseValue compresses to about a thirteenth. It spares the machine, since the planner counts uncompressed bytes.
+// sparseValue compresses to about a sixteenth. It spares the machine, since the planner counts uncompressed bytes.
 func sparseValue(size int) []byte {
-	return append(make([]byte, size-size/32, size), harness.Value(size/32)...)
+	const period = 1 << 10
+	return bytes.Repeat(harness.Value(period), size/period)
 }
 
 // largeValues returns how many make up some MiB.
