@@ -35,6 +35,9 @@ func sparseValue(size int) []byte {
 	return bytes.Repeat(harness.Value(period), size/period)
 }
 
+// scatteredKey is harness.Key, but successive keys are far apart.
+func scatteredKey(i int) []byte { return harness.Key(i * 617) }
+
 // largeValues returns how many make up some MiB.
 func largeValues(mib int) int { return mib << 20 / largeValueBytes }
 
@@ -55,7 +58,7 @@ func putPatiently(ctx context.Context, conn *grpc.ClientConn, key, value []byte)
 
 // fillAndRest stores some MiB in random order, and waits for the planner.
 func fillAndRest(ctx context.Context, c *harness.Cluster, mib int) error {
-	if err := fill(ctx, c.Pool, mib, harness.Key, sparseValue); err != nil {
+	if err := fill(ctx, c.Pool, mib, scatteredKey, sparseValue); err != nil {
 		return err
 	}
 	st, err := awaitRest(ctx, c)

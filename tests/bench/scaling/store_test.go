@@ -195,7 +195,7 @@ func TestNineMembersComeToRest(t *testing.T) {
 	for _, order := range []string{"random", "ascending"} {
 		t.Run(order, func(t *testing.T) {
 			s := startStore(t, threeReplicas(9))
-			key := harness.Key
+			key := scatteredKey
 			if order == "ascending" {
 				key = s.ascendingKey
 			}
@@ -206,7 +206,7 @@ func TestNineMembersComeToRest(t *testing.T) {
 
 func TestThreeMembersGrowToNine(t *testing.T) {
 	s := startStore(t, threeReplicas(3))
-	s.copying("the load", 0, func() { s.check(fill(s.ctx, s.Pool, s.mib, harness.Key, sparseValue)) })
+	s.copying("the load", 0, func() { s.check(fill(s.ctx, s.Pool, s.mib, scatteredKey, sparseValue)) })
 	stop := s.write(50, func() []byte { return harness.Key(rand.IntN(20_000)) })
 	// The new members' shares are 1.5 and 1 times the store.
 	s.wantEven(s.copying("growing to six", 2*s.mib, func() { s.growTo(6) }), equalVolumes)
@@ -229,7 +229,7 @@ func TestVolumesOfDifferentSizesFillEvenly(t *testing.T) {
 		volumes[s.Members[i].Name] = factor * max(s.mib, 2048)
 		s.mount(s.Members[i], volumes[s.Members[i].Name])
 	}
-	st := s.copying("the load", 4*s.mib, func() { s.check(fill(s.ctx, s.Pool, s.mib, harness.Key, sparseValue)) })
+	st := s.copying("the load", 4*s.mib, func() { s.check(fill(s.ctx, s.Pool, s.mib, scatteredKey, sparseValue)) })
 	s.wantEven(st, func(name string) int { return volumes[name] })
 }
 
@@ -237,7 +237,7 @@ func TestHotKeysMoveWithoutColdData(t *testing.T) {
 	spec, dir := threeReplicas(6), t.TempDir()
 	spec.Launcher = func(binary string) (string, error) { return launcher(dir, binary, 1) }
 	s := startStore(t, spec)
-	s.copying("the load", 4*s.mib, func() { s.check(fill(s.ctx, s.Pool, s.mib, harness.Key, sparseValue)) })
+	s.copying("the load", 4*s.mib, func() { s.check(fill(s.ctx, s.Pool, s.mib, scatteredKey, sparseValue)) })
 	// With this quota, the writes saturate the members that have the keys.
 	s.check(restartWithQuota(s.ctx, dir, os.Getenv("HAWSER_BINARY"), 0.04, s.Cluster))
 	s.write(200, func() []byte { return fmt.Appendf(harness.Namespace(300), "hot-%04d", rand.IntN(4000)) })
@@ -248,7 +248,7 @@ func TestHotKeysMoveWithoutColdData(t *testing.T) {
 // The first keys are the hard case, because their range's log has the splits that the absent member needs.
 func TestReturningMemberCopiesNoColdData(t *testing.T) {
 	s := startStore(t, threeReplicas(3))
-	s.copying("the load", 0, func() { s.check(fill(s.ctx, s.Pool, s.mib, harness.Key, sparseValue)) })
+	s.copying("the load", 0, func() { s.check(fill(s.ctx, s.Pool, s.mib, scatteredKey, sparseValue)) })
 	const missedMiB = 512
 	absent := s.Members[2]
 	s.wantEven(s.copying("an absence", missedMiB+512, func() {
@@ -263,11 +263,11 @@ func TestMemberOnAHalfFullVolumeCatchesUp(t *testing.T) {
 	s := startStore(t, threeReplicas(3))
 	absent := s.Members[2]
 	s.mount(absent, 2*s.mib)
-	s.check(fill(s.ctx, s.Pool, s.mib, harness.Key, harness.Value))
+	s.check(fill(s.ctx, s.Pool, s.mib, scatteredKey, harness.Value))
 	for _, missedMiB := range []int{s.mib / 20, s.mib * 2 / 5} {
 		s.copying(fmt.Sprintf("missing %d MiB", missedMiB), 2*s.mib, func() {
 			s.check(absent.Terminate(s.ctx))
-			s.check(miss(s.ctx, s.Pool[:2], missedMiB, harness.Key))
+			s.check(miss(s.ctx, s.Pool[:2], missedMiB, scatteredKey))
 			s.check(absent.Start())
 			s.awaitQuorumWith(absent)
 		})
