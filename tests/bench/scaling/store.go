@@ -20,8 +20,8 @@ import (
 
 const (
 	largeValueBytes = 512 << 10
-	// stillTime is longer than any pause of a planner that has work left.
-	stillTime = 20 * time.Second
+	// stillTime is longer than the pause after a merge that was given up.
+	stillTime = 40 * time.Second
 )
 
 // threeReplicas describes a cluster that otherwise has its defaults.
