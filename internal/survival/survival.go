@@ -1,7 +1,10 @@
 // Package survival counts the failures of nodes and of zones that a Raft group outlasts. It knows only the zones of the voters.
 package survival
 
-import "slices"
+import (
+	"cmp"
+	"slices"
+)
 
 // Failures is how many a group outlasts, whichever members or zones they hit.
 type Failures struct{ Nodes, Zones int }
@@ -35,6 +38,24 @@ func Of(zones []string, voters int) Failures {
 		}
 	}
 	return f
+}
+
+// Spread fills the seats of a group, of which some are taken, from the members in the available zones. It returns the zones of
+// the voters that outlast most.
+func Spread(taken, available []string, seats int) []string {
+	taken, available = slices.Clone(taken), slices.Clone(available)
+	crowding := func(zone string) int {
+		if zone == "" {
+			return seats
+		}
+		return MembersIn(taken, zone)
+	}
+	for len(taken) < seats && len(available) > 0 {
+		zone := slices.MinFunc(available, func(a, b string) int { return cmp.Compare(crowding(a), crowding(b)) })
+		at := slices.Index(available, zone)
+		available, taken = slices.Delete(available, at, at+1), append(taken, zone)
+	}
+	return taken
 }
 
 // MembersIn counts how often a zone is among those of some members.

@@ -22,7 +22,7 @@ type Config struct {
 	// Replicas is the most voters that a range gets. The first change of members records it,
 	// and from then on the record counts. Default 5.
 	Replicas int
-	// AskedReplicas is the number that --replicas names, or 0 for auto. Only the status uses it.
+	// AskedReplicas is the number that --replicas names, or 0 for auto.
 	AskedReplicas int
 	// PromoteTicks is how long after its last request an unfinished promotion is undone.
 	// Default 600.

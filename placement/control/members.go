@@ -255,7 +255,7 @@ func nextMembers(v *view) *placementpb.NodeList {
 	next := proto.CloneOf(before)
 	if next.Generation() == 0 {
 		next.Header = &placementpb.MembershipHeader{
-			Replicas: uint32(v.cfg.Replicas), NextMetaReplica: uint64(len(next.Nodes) + 1), Settings: next.GetHeader().GetSettings(),
+			Replicas: uint32(v.replicaTarget(before)), NextMetaReplica: uint64(len(next.Nodes) + 1), Settings: next.GetHeader().GetSettings(),
 		}
 		for _, m := range next.Nodes {
 			m.MetaReplica = before.MetaReplica(m.NodeId)

@@ -17,17 +17,25 @@ type MetaStep struct {
 	TransferTo uint64
 }
 
-// metaLayout returns the meta group's layout among some members. One that the default rule does not admit
-// votes like a draining one: only in a seat that no other can take.
+// metaLayout returns the meta group's layout among some members, under the rules in force.
 func (v *view) metaLayout(members []planner.Member) planner.Layout {
-	rule := v.layout.RuleFor(nil)
+	l := metaLayoutUnder(v.layout.RuleFor(nil), members, v.meta.Desc, v.replicas)
+	if v.wasPaused {
+		return l.WithoutSpreading() // That is automatic balancing.
+	}
+	return l
+}
+
+// metaLayoutUnder returns the meta group's layout under a default rule. A member that the rule does not admit
+// votes like a draining one: only in a seat that no other can take.
+func metaLayoutUnder(rule *placementpb.Rule, members []planner.Member, group *rangepb.RangeDescriptor, replicas int) planner.Layout {
 	if rule.HasLabels() {
 		members = slices.Clone(members)
 		for i := range members {
 			members[i].Draining = members[i].Draining || !rule.Admits(members[i].Node)
 		}
 	}
-	return planner.MetaLayout(members, v.meta.Desc, v.replicas).WithLeaders(rule)
+	return planner.MetaLayout(members, group, replicas).WithLeaders(rule)
 }
 
 // nextMetaStep plans the meta group like a range, with two exceptions. A member gets its
@@ -47,9 +55,6 @@ func (r *reconciler) nextMetaStep(list *placementpb.NodeList, progress []*rangep
 			m.Heard = !m.Down
 		case replica.Learner && m.Role.Leaving() && !r.rangesSettled(list.Nodes[i]):
 			continue
-		}
-		if v.wasPaused {
-			m.Zone = "" // Spreading the votes is automatic balancing.
 		}
 		members = append(members, m)
 	}

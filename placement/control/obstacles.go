@@ -139,6 +139,9 @@ func (s *snapshot) lackOfSpace(c *planner.Cluster, nodeID uint64) string {
 		for g.Bytes /= pieces; pieces > 0; pieces-- {
 			to := layout.Destination(&g, nodeID)
 			if to == nil {
+				if m := layout.Keeper(&g, nodeID); m != nil && m.Down {
+					return fmt.Sprintf("range %d would survive fewer failures unless it moves to node %s, which is down; start or remove it", g.Desc.RangeId, s.label(m.NodeID))
+				}
 				return fmt.Sprintf("no live node has room for range %d%s", g.Desc.RangeId, s.exceptUnfit())
 			}
 			layout.Order(&planner.Group{Desc: g.Desc, Bytes: g.Bytes, Order: &planner.Order{From: nodeID, To: to.NodeID}}, 0)

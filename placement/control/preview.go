@@ -18,7 +18,8 @@ import (
 type proposal struct {
 	before, after *planner.Cluster
 	// concerns selects the ranges whose survival the preview shows.
-	concerns func(*rangepb.RangeDescriptor) bool
+	concerns  func(*rangepb.RangeDescriptor) bool
+	metaGroup *rangepb.RangeDescriptor
 }
 
 // propose returns a proposal that changes nothing yet, and concerns all ranges.
@@ -26,7 +27,7 @@ func (s *snapshot) propose() proposal {
 	before := s.cluster(false)
 	after := *before
 	after.Members = slices.Clone(before.Members)
-	return proposal{before, &after, func(*rangepb.RangeDescriptor) bool { return true }}
+	return proposal{before, &after, func(*rangepb.RangeDescriptor) bool { return true }, s.meta.Desc}
 }
 
 // member returns a member as it is after the request.
@@ -82,6 +83,16 @@ func (p *proposal) outlooks() (all []outlook) {
 	return all
 }
 
+// metaOutlook returns that of the meta group. A member that is down gets no vote that it lacks, so it is left out.
+func (p *proposal) metaOutlook() outlook {
+	layoutOf := func(c *planner.Cluster) planner.Layout {
+		members := slices.DeleteFunc(slices.Clone(c.Members), func(m planner.Member) bool { return m.Down && !p.metaGroup.HasVoterOn(m.NodeID) })
+		return metaLayoutUnder(c.Layout().RuleFor(nil), members, p.metaGroup, c.Replicas)
+	}
+	before := layoutOf(p.before)
+	return outlook{before.Survival(&planner.Group{Desc: p.metaGroup}).Least(before.Reachable()), layoutOf(p.after).Reachable()}
+}
+
 // reachableByRule returns a function that gives the best survival for a key. It computes that once for each rule.
 func reachableByRule(l planner.Layout) func(key []byte) planner.Survival {
 	known := map[*placementpb.Rule]planner.Survival{}
@@ -99,6 +110,7 @@ func (p *proposal) assess() findings {
 	before, after := p.before.Layout(), p.after.Layout()
 	var single, fewer *placementpb.Risk
 	var least *outlook
+	mostZones := 0
 	for i, o := range p.outlooks() {
 		d := p.after.Ranges[i].Desc
 		switch rule := "rule " + after.RuleFor(d.Start).Name; {
@@ -109,13 +121,20 @@ func (p *proposal) assess() findings {
 		case fewer == nil && o.will.Below(o.was):
 			fewer = fewerFailures(o.was, o.will, rule)
 		}
+		mostZones = max(mostZones, o.will.Zones)
 		if p.concerns(d) {
 			least = cmp.Or(least, &o)
 			least = &outlook{least.was.Least(o.was), least.will.Least(o.will)}
 		}
 	}
-	found := findings{preview: p.forecast(), risks: slices.DeleteFunc([]*placementpb.Risk{fewer, single}, func(r *placementpb.Risk) bool { return r == nil })}
+	// Keys outlast a zone only if the meta group does.
 	least = cmp.Or(least, &outlook{})
+	if meta := p.metaOutlook(); meta.will.Zones < min(meta.was.Zones, mostZones) {
+		least.will.Zones = min(least.will.Zones, meta.will.Zones)
+		fewer = cmp.Or(fewer, &placementpb.Risk{Flag: string(risk.AllowFewerFailures), Message: fmt.Sprintf(
+			"the meta group survives the loss of %s now, and would survive that of %d", risk.Amount(meta.was.Zones, "zone"), meta.will.Zones)})
+	}
+	found := findings{preview: p.forecast(), risks: slices.DeleteFunc([]*placementpb.Risk{fewer, single}, func(r *placementpb.Risk) bool { return r == nil })}
 	found.preview.Before, found.preview.After = survivalMessage(least.was), survivalMessage(least.will)
 	return found
 }
@@ -174,13 +193,20 @@ func (p *proposal) unmetRule(named string) string {
 		l := planner.RangeLayout(c.Members, c.Replicas).Under(rule)
 		return l.Candidates(), max(l.Voters(), int(rule.Replicas))
 	}
+	hasLeader := func(c *planner.Cluster, rule *placementpb.Rule) bool {
+		members := slices.Clone(c.Members)
+		for i := range members { // A drain may take the last leader, as for maintenance.
+			members[i].Draining = p.before.Members[i].Draining
+		}
+		return planner.RangeLayout(members, c.Replicas).Under(rule).HasPreferred()
+	}
 	for _, rule := range p.after.Rules.All() {
 		has, needs := lacking(p.after, rule)
 		had, _ := lacking(p.before, rule)
 		if has < needs && (has < had || rule.Name == named) {
 			return fmt.Sprintf("rule %s needs %s, and only %d would meet it; add or label a node, or lower the rule's number of replicas", rule.Name, risk.Amount(needs, "node"), has)
 		}
-		if rule.Name == named && !planner.RangeLayout(p.after.Members, p.after.Replicas).Under(rule).HasPreferred() {
+		if !hasLeader(p.after, rule) && (rule.Name == named || hasLeader(p.before, rule)) {
 			return fmt.Sprintf("no node that meets rule %s has the labels of its leaders; label one first", rule.Name)
 		}
 	}

@@ -1,7 +1,6 @@
 package control
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 
@@ -31,7 +30,7 @@ func (s *snapshot) status(withRanges bool) *placementpb.PlacementStatus {
 	proposed := s.records().Proposed
 	status := &placementpb.PlacementStatus{Replicas: uint32(s.replicaTarget(proposed)), Settings: proposed.GetHeader().GetSettings().WithDefaults(), Jobs: s.jobs()}
 	status.Bottleneck, status.Rules, status.Settings.Rules = s.bottleneck(), s.ruleStatuses(), nil
-	status.Settings.AskedReplicas = cmp.Or(status.Settings.AskedReplicas, new(uint32(s.cfg.AskedReplicas)))
+	status.Settings.AskedReplicas = new(s.askedReplicas())
 	stores := map[uint64]*placementpb.StoreStatus{}
 	for _, m := range s.members {
 		st := s.stores[m.NodeID]
@@ -161,6 +160,7 @@ func (s *snapshot) evacuation(name string, kind placementpb.PlacementJob_Kind, r
 		case job.Blocked != "":
 		case !s.hasQuorum(x.Desc):
 			job.Blocked = fmt.Sprintf("range %d has lost its quorum", x.id())
+		case kind == placementpb.PlacementJob_KIND_DRAIN && !s.member(nodeID).Draining: // It is only proposed.
 		case !x.active && len(x.Desc.Replicas) <= s.layout.For(x.Desc).Voters() && !s.layout.HasDestination(x.toCopy(false, s.now), nodeID):
 			job.Blocked = fmt.Sprintf("no other live node has room for range %d%s%s; add a node", x.id(), s.underRule(x), s.exceptUnfit())
 		}

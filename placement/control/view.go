@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"math"
 	"slices"
 
@@ -93,10 +94,14 @@ func (v *view) paused() bool {
 	return v.records().Committed.GetHeader().GetSettings().GetPlannerOff() && !v.rebalancing()
 }
 
-// replicaTarget returns the most voters that a range gets under a member list.
+// replicaTarget returns the most voters that a range gets under a member list. A restored default rule that
+// limits its members keeps its number, unless --replicas names another.
 func (v *view) replicaTarget(list *placementpb.NodeList) int {
 	if n := list.GetHeader().GetReplicas(); n > 0 {
 		return int(n)
+	}
+	if v.cfg.AskedReplicas == 0 && limitsMembers(list.Rules().For(nil)) {
+		return cmp.Or(int(list.Header.Settings.GetAskedReplicas()), v.cfg.Replicas)
 	}
 	return v.cfg.Replicas
 }

@@ -5,6 +5,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/hawser-kv/hawser/internal/survival"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -51,34 +52,46 @@ func MetaLayout(members []Member, group *rangepb.RangeDescriptor, replicas int) 
 	return l
 }
 
+// WithoutSpreading returns the meta group's layout in which no vote moves only for its zone.
+func (l Layout) WithoutSpreading() Layout {
+	l.electable = nil
+	return l
+}
+
 // fillsSeat reports whether a member has a meta vote or could take one now.
 func fillsSeat(m Member, group *rangepb.RangeDescriptor) bool {
 	return !m.Down && !m.Unfit || group.HasVoterOn(m.NodeID)
 }
 
-// drainingVoters returns the draining members that fill the seats which the others leave. Those that
-// have a vote come first, and then those that are up.
+// drainingVoters returns the draining members that fill the seats which the others leave. Among those that can, one that
+// gives no zone a quorum comes first, and then one that has a vote.
 func drainingVoters(members []Member, group *rangepb.RangeDescriptor) (ids []uint64) {
 	var draining []Member
-	seats := placementpb.MaxMetaVoters
+	var zones []string // of the seats that are filled
 	for _, m := range members {
 		switch {
 		case m.Role != roleVoter || m.Lost:
 		case m.Draining:
 			draining = append(draining, m)
-		case fillsSeat(m, group) && seats > 0:
-			seats--
+		case fillsSeat(m, group):
+			zones = append(zones, m.Zone)
 		}
 	}
-	slices.SortStableFunc(draining, func(a, b Member) int {
-		return cmp.Or(
-			count(group.HasVoterOn(b.NodeID))-count(group.HasVoterOn(a.NodeID)),
-			count(a.Down)-count(b.Down),
-			count(a.Unfit)-count(b.Unfit),
-		)
-	})
-	for _, m := range draining[:min(seats, len(draining))] {
-		ids = append(ids, m.NodeID)
+	crowds := func(m Member) bool {
+		return m.Zone != "" && survival.MembersIn(zones, m.Zone) >= placementpb.MaxMetaVoters/2
+	}
+	for len(zones) < placementpb.MaxMetaVoters && len(draining) > 0 {
+		best := slices.MinFunc(draining, func(a, b Member) int {
+			return cmp.Or(
+				count(fillsSeat(b, group))-count(fillsSeat(a, group)),
+				count(crowds(a))-count(crowds(b)),
+				count(group.HasVoterOn(b.NodeID))-count(group.HasVoterOn(a.NodeID)),
+				count(a.Down)-count(b.Down),
+				count(a.Unfit)-count(b.Unfit),
+			)
+		})
+		draining = slices.DeleteFunc(draining, func(m Member) bool { return m.NodeID == best.NodeID })
+		ids, zones = append(ids, best.NodeID), append(zones, best.Zone)
 	}
 	return ids
 }

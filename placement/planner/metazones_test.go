@@ -71,3 +71,19 @@ func TestMetaVotesStayUnlessAMoveIsSafeAndUseful(t *testing.T) {
 		}
 	}
 }
+
+func TestSeatsForDrainingMembersKeepAQuorumOutOfOneZone(t *testing.T) {
+	members, g := metaGroupIn("a", "a", "b", "b", "c", "a")
+	for i := range 3 {
+		members[i].Draining = true
+	}
+	for range 8 {
+		if change, _ := MetaLayout(members, g.Desc, 3).Next(g); change != nil {
+			g.Desc, _ = g.Desc.After(change)
+		}
+	}
+	l := MetaLayout(members, g.Desc, 3)
+	if change, _ := l.Next(g); change != nil || l.Survival(&g).Zones != 1 || !g.Desc.HasVoterOn(6) {
+		t.Errorf("the group is %v, and its next step %v", g.Desc, change)
+	}
+}

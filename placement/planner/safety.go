@@ -1,7 +1,6 @@
 package planner
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/hawser-kv/hawser/internal/survival"
@@ -35,22 +34,18 @@ func (l Layout) SurvivalAfter(g *Group, from uint64, to *Member) Survival {
 	return survival.Of(zones, voters)
 }
 
-// Reachable returns the best survival that the members allow the ranges of a layout.
+// Reachable returns the best survival that the members allow the ranges of a layout. Where its rule admits too few, replicas stay on others.
 func (l Layout) Reachable() Survival {
-	var available, chosen []string
+	var admitted, others []string
 	for i := range l.members {
 		if m := &l.members[i]; l.isCandidate(m) {
-			available = append(available, m.Zone)
+			admitted = append(admitted, m.Zone)
+		} else if m.votes() && !m.Draining {
+			others = append(others, m.Zone)
 		}
 	}
-	for len(chosen) < l.voters && len(available) > 0 {
-		zone := slices.MinFunc(available, func(a, b string) int {
-			return cmp.Or(count(a == "")-count(b == ""), survival.MembersIn(chosen, a)-survival.MembersIn(chosen, b))
-		})
-		at := slices.Index(available, zone)
-		available, chosen = slices.Delete(available, at, at+1), append(chosen, zone)
-	}
-	return survival.Of(chosen, len(chosen))
+	zones := survival.Spread(survival.Spread(nil, admitted, l.voters), others, l.voters)
+	return survival.Of(zones, len(zones))
 }
 
 // Hazards is a set of ways in which a step does harm.
@@ -85,17 +80,26 @@ func (l Layout) Judge(g *Group, from uint64, to *Member) (found Hazards) {
 }
 
 // accepted returns the hazards that an operator has accepted for the move of a replica that must leave its node. A drain, a rule
-// and a label need consent if no member could keep the survival. They do not cover a member that could, and is down or full.
+// and a label need consent if no member could keep the survival. They do not cover a member that could, and is down, lost or full.
+// Nobody has accepted anything for a rule that has too few members.
 func (l Layout) accepted(g *Group, from uint64) Hazards {
 	source := l.member(from)
-	if source == nil || !source.Draining && l.admits(source) {
+	if source == nil || !source.Draining && l.admits(source) || l.Candidates() < l.voters || l.Keeper(g, from) != nil {
 		return 0
 	}
+	return LowersSurvival
+}
+
+// Keeper returns a member that would keep a group's survival if it took the replica on a node, or nil. It is down only if all such members are.
+func (l Layout) Keeper(g *Group, from uint64) (keeper *Member) {
+	l = l.For(g.Desc)
 	for i := range l.members {
 		m := &l.members[i]
-		if l.isCandidate(m) && !m.Lost && g.Desc.ReplicaOn(m.NodeID) == nil && l.Judge(g, from, m)&LowersSurvival == 0 {
-			return 0
+		if l.isCandidate(m) && g.Desc.ReplicaOn(m.NodeID) == nil && l.Judge(g, from, m)&LowersSurvival == 0 {
+			if keeper = m; !m.Down {
+				break
+			}
 		}
 	}
-	return LowersSurvival
+	return keeper
 }

@@ -62,6 +62,8 @@ func TestADrainLeavesItsZoneOnlyIfNoOtherMemberIsInIt(t *testing.T) {
 	m.place(0, 1, 2, 3)
 	m.Members[2].Draining, m.Members[3].Heard, m.Members[3].Down = true, false, true
 	m.wantNodes("", 1, 2, 3)
+	m.Members[3].Lost = true
+	m.wantNodes("", 1, 2, 3)
 	m.Members[3].Draining, m.accepted = true, true
 	m.wantNodes("", 1, 2, 5)
 }
@@ -119,4 +121,27 @@ func TestAReplacementThatNeverStartsIsNotWaitedFor(t *testing.T) {
 	m.Members[2] = Member{NodeID: 3, Down: true, Stalled: true, Role: placementpb.MemberRole_MEMBER_ROLE_LEARNER, Node: &placementpb.Node{AutoPromote: true}}
 	m.converge()
 	m.wantVoters(3)
+}
+
+func TestARuleWithTooFewMembersKeepsTheZones(t *testing.T) {
+	m := newStore(t, 4, mib).zoned("abcc")
+	m.place(0, 1, 2, 3)
+	pool := []*placementpb.Label{{Key: "pool", Value: "x"}}
+	m.Members[3].Node = &placementpb.Node{Labels: pool}
+	m.Rules = m.Rules.With(&placementpb.Rule{Name: placementpb.DefaultRule, Require: pool})
+	m.wantNodes("", 1, 2, 4)
+}
+
+func TestFewerReplicasKeepAZoneThatARuleMovesToAnotherMember(t *testing.T) {
+	members, g := metaGroupIn("a", "a", "b", "b", "c", "c")
+	pool := []*placementpb.Label{{Key: "pool", Value: "x"}}
+	g.Desc.Replicas, members[4].Node = g.Desc.Replicas[:5], &placementpb.Node{Labels: pool}
+	rules := &placementpb.Rules{Rules: []*placementpb.Rule{{Name: placementpb.DefaultRule, Forbid: pool}}}
+	l := RangeLayout(members, 3).WithRules(rules).WithJointMoves(true)
+	for change, _ := l.Next(g); change != nil; change, _ = l.Next(g) {
+		g.Desc, _ = g.Desc.After(change)
+	}
+	if !l.Steady(&g) || !g.Desc.HasVoterOn(6) {
+		t.Errorf("the range ends as %v", g.Desc)
+	}
 }

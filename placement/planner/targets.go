@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/hawser-kv/hawser/internal/capacity/load"
+	"github.com/hawser-kv/hawser/internal/survival"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
@@ -197,11 +198,26 @@ func (l Layout) expected(g *Group) int {
 // leastUseful returns the staying voter that a group with too many misses least.
 func (l Layout) leastUseful(g *Group, c *census) *rangepb.Replica {
 	voters := slices.DeleteFunc(slices.Clone(c.staying), func(h holder) bool { return h.Learner || !h.member.Role.Votes() })
+	reachable := l.Reachable().Zones
+	// zonesWithout is how many zones a range can still outlast without a voter, as far as its rule lets it keep them.
+	zonesWithout := func(h holder) int {
+		if l.meta || h.member.Unfit {
+			return reachable
+		}
+		var zones []string
+		for _, other := range voters {
+			if other != h {
+				zones = append(zones, other.member.Zone)
+			}
+		}
+		return min(survival.Of(survival.Spread(nil, zones, l.voters), l.voters).Zones, reachable)
+	}
 	return slices.MaxFunc(voters, func(a, b holder) int {
 		return cmp.Or(
 			count(slices.Contains(g.Corrupt, a.ReplicaId))-count(slices.Contains(g.Corrupt, b.ReplicaId)),
 			count(slices.Contains(g.Broken, a.ReplicaId))-count(slices.Contains(g.Broken, b.ReplicaId)),
 			count(!a.member.Heard)-count(!b.member.Heard),
+			zonesWithout(a)-zonesWithout(b),
 			count(!l.admits(a.member))-count(!l.admits(b.member)),
 			count(a.member.Unfit)-count(b.member.Unfit),
 			count(a.member.Draining)-count(b.member.Draining),
