@@ -16,7 +16,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/internal/risk"
-	"github.com/hawser-kv/hawser/internal/survival"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -125,9 +124,11 @@ func (r *nodeRemoval) drainAndRemove(ctx context.Context, name string, member *p
 	case len(members) == 1:
 		return failf(exitPrecondition, "node %s is the only member", name)
 	case len(receivers) >= replicas:
-		err = r.drain(ctx, member.ID)
+		if err = risk.Check(r.risksToMetaGroup(name, node, st)...); err == nil {
+			err = r.drain(ctx, member.ID)
+		}
 	default:
-		err = risk.Check(r.risksOfShrinking(name, node, receivers)...)
+		err = risk.Check(r.risksOfShrinking(name, node, receivers, st)...)
 	}
 	if err != nil {
 		return err
@@ -155,27 +156,6 @@ func (r *nodeRemoval) preferOthers(leaving *pb.Member, members []*pb.Member) {
 	if c.srv.nodeID == leaving.ID {
 		c.leave()
 	}
-}
-
-// risksOfShrinking returns the risks of removing a working voter whose replicas no other node can take.
-func (r *nodeRemoval) risksOfShrinking(name string, node *adminpb.NodeStatus, others []*adminpb.NodeStatus) (risks []risk.Risk) {
-	zones := each(others, (*adminpb.NodeStatus).GetZone)
-	before, after := survival.Of(append(zones, node.Zone), len(zones)+1), survival.Of(zones, len(zones))
-	text := func(s survival.Failures) string {
-		if before.Zones == 0 {
-			return risk.Amount(s.Nodes, "node failure")
-		}
-		return risk.Amount(s.Nodes, "node failure") + " or " + risk.Amount(s.Zones, "zone failure")
-	}
-	const cause = "no other node can take the replicas of %s, so "
-	if after.Below(before) {
-		risks = append(risks, risk.New(risk.AllowFewerFailures, r.allowFewerFailures,
-			cause+"the cluster would survive %s instead of %s; add a node first", name, text(after), text(before)))
-	}
-	if len(others) == 1 {
-		risks = append(risks, risk.New(risk.AllowSingleCopy, r.allowSingleCopy, cause+"one copy of the data would remain; add a node first", name))
-	}
-	return risks
 }
 
 // drain empties a node. A drain also fails if the node must keep its meta vote, which the removal ends.

@@ -28,6 +28,7 @@ type shrinkingCluster struct {
 	mu       sync.Mutex
 	nodes    []*adminpb.NodeStatus
 	replicas uint32
+	rules    []*adminpb.RuleStatus
 	// drainError and removeErrors are the answers to those calls, the latter one after another.
 	drainError   error
 	removeErrors []error
@@ -57,7 +58,7 @@ func (s *shrinkingCluster) ListJobs(context.Context, *adminpb.ListJobsRequest) (
 func (s *shrinkingCluster) ClusterStatus(context.Context, *adminpb.ClusterStatusRequest) (*adminpb.ClusterStatusResponse, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return &adminpb.ClusterStatusResponse{Quorum: true, Nodes: slices.Clone(s.nodes), Settings: &adminpb.ClusterSettings{Replicas: new(s.replicas)}}, nil
+	return &adminpb.ClusterStatusResponse{Quorum: true, Nodes: slices.Clone(s.nodes), Rules: s.rules, ZoneFailuresSurvived: new(uint32(1)), Settings: &adminpb.ClusterSettings{Replicas: new(s.replicas)}}, nil
 }
 
 func (s *shrinkingCluster) MemberList(context.Context, *pb.MemberListRequest) (*pb.MemberListResponse, error) {
@@ -106,6 +107,19 @@ func TestNodeRemoveDrainsOnlyWhatItCanAndAsksBeforeItShrinks(t *testing.T) {
 			s.replicas, s.nodes[0].Zone, s.nodes[1].Zone, s.nodes[2].Zone, s.nodes[3].Zone = 5, "a", "b", "c", "d"
 			s.nodes = append(s.nodes, &adminpb.NodeStatus{NodeId: 5, Role: "voter", Zone: "a"})
 		}, "", exitNeedsConsent, "", "1 node failure or 0 zone failures instead of 2 node failures or 1 zone failure"},
+		"a zone gets the quorum of the meta group": {5, func(s *shrinkingCluster) {
+			for i, zone := range []string{"a", "a", "b", "b", "c"} {
+				s.nodes[i].Zone = zone
+			}
+		}, "", exitNeedsConsent, "", "meta group"},
+		"the second last of a rule": {4, func(s *shrinkingCluster) {
+			s.replicas, s.nodes[0].Labels, s.nodes[1].Labels = 5, []string{"pool=x"}, []string{"pool=x"}
+			s.rules = []*adminpb.RuleStatus{{Rule: &adminpb.PlacementRule{Name: "two", Prefix: []byte("/"), Replicas: 2, Require: []string{"pool=x"}}}}
+		}, "", exitNeedsConsent, "", "one copy of the keys of rule two"},
+		"a node that no rule needs": {4, func(s *shrinkingCluster) {
+			s.replicas, s.nodes[1].Zone = 5, "a"
+			s.rules = []*adminpb.RuleStatus{{Rule: &adminpb.PlacementRule{Name: "three", Prefix: []byte("/"), Replicas: 3, Forbid: []string{"zone=a"}}}}
+		}, "", 0, "remove", ""},
 		"a dead node":    {3, func(s *shrinkingCluster) { s.nodes[1].Alive = false }, "", 0, "remove", ""},
 		"a learner":      {3, func(s *shrinkingCluster) { s.nodes[1].Role = "learner" }, "", 0, "remove", ""},
 		"no such node":   {1, asItIs, "", exitNotFound, "", "no node n2"},
