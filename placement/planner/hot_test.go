@@ -180,3 +180,23 @@ func TestALargeRangeMovesForLoadOnlyIfAllItsKeysAreHot(t *testing.T) {
 	m.wantEven(m.usage(), loadOf, loadTolerance)
 	m.wantEven(m.usage(), bytesOf, bytesTolerance)
 }
+
+// A load that fills the CPU at first may turn out to fill the links. No load is drafted until its large ranges have split.
+func TestAMoveForCPUGivesWayToTheSplitsForAFullLink(t *testing.T) {
+	m := newStore(t, 6, 20*mib)
+	r := &m.Ranges[0]
+	r.Load, r.Goal = 200, loadGoal(6, 2, 3, 4)
+	for i := range 3 {
+		m.Members[i].Peak, m.Members[i].Saturated = 100, load.CPU
+	}
+	r.EvenlyLoaded = true
+	moves := movesOf(m)
+	if len(moves) != 1 {
+		t.Fatalf("the moves are %v", moves)
+	}
+	r.Order, r.LoadAtMove = &moves[0].Order, moves[0].Load
+	m.Members[0].Saturated = load.Link
+	if !slices.ContainsFunc(Plan(&m.Cluster), func(a Action) bool { return a.Kind == KindAbandon }) {
+		t.Error("the move goes on")
+	}
+}

@@ -76,7 +76,7 @@ type Range struct {
 	BuriesSplits bool
 	// Refused: a member has refused its snapshot as too large, so it is split, even during a copy.
 	Refused bool
-	// LoadAtMove is what Load was when a plan last moved it, or 0.
+	// LoadAtMove is what Load was when a plan last moved it, if a link was full then, or else 0.
 	LoadAtMove float64
 	// BytesAtSpread is what Bytes was when a plan last placed it for its load, or 0.
 	BytesAtSpread int64
@@ -124,7 +124,7 @@ type Action struct {
 	Range int
 	// From and To are the nodes of a move. Every kind has a reason.
 	Order
-	// Load is the range's, for a move.
+	// Load is the range's, for a move that begins while a link is full. Any other gives way to the splits for a link that fills later.
 	Load  float64
 	Split Split
 	// Goal is for KindGoal, and nil if the range has none any more.
@@ -263,5 +263,9 @@ func (s *step) move(i int, from, to *Member, cause Cause) {
 	s.noteMove(r, to.NodeID)
 	s.layout.shift(&r.Group, r.Load, from, to)
 	order := Order{From: from.NodeID, To: to.NodeID, Cause: cause}
-	s.actions = append(s.actions, Action{Kind: placementpb.PlacementJob_KIND_MOVE, Range: i, Order: order, Load: r.Load})
+	action := Action{Kind: placementpb.PlacementJob_KIND_MOVE, Range: i, Order: order}
+	if s.heat.linkFull {
+		action.Load = r.Load
+	}
+	s.actions = append(s.actions, action)
 }
