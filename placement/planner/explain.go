@@ -6,6 +6,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 
+	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -76,7 +77,11 @@ func (s *step) whyItStays(i int) string {
 	case d == nil || !s.balances():
 		return "the planner waits for a joining node, or for the sizes and boundaries of the ranges"
 	case !d.hasChoice():
-		return fmt.Sprintf("it needs %d nodes, and %d can take it now", d.layout.voters, len(d.takers))
+		clause := fmt.Sprintf("it needs %s, and only %d can take it now", risk.Amount(d.layout.voters, "node"), len(d.takers))
+		if rule := s.layout.RuleFor(r.Desc.Start); len(rule.Require)+len(rule.Forbid) > 0 {
+			clause += " under rule " + rule.Name
+		}
+		return clause
 	}
 	m := s.measureOf(i)
 	c := s.newClass(d, m, s.awaitingDraft(d, m))
@@ -90,7 +95,8 @@ func (s *step) whyItStays(i int) string {
 	if m == byLoad {
 		return fmt.Sprintf("its %.0f%% of the load leaves every node within %.0f%% of its share, or within the noise", 100*r.Load/d.load, 100*loadTolerance)
 	}
-	return fmt.Sprintf("the nodes are even: %s is furthest from its share, by %s", s.layout.members[now.worst].name(), sizeText(int64(math.Abs(c.present.surplus(now.worst)))))
+	return fmt.Sprintf("no node is far enough from its share: %s is %s from it, and moves begin at %s",
+		s.layout.members[now.worst].name(), sizeText(int64(math.Abs(c.present.surplus(now.worst)))), sizeText(int64(c.margin(now.worst))))
 }
 
 // IsStranded reports whether a group is not as it should be, and not even a piece of it could take a step.
