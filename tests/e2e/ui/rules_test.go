@@ -4,6 +4,7 @@ import (
 	"crypto/rand"
 	"testing"
 
+	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
@@ -71,5 +72,31 @@ func TestRulesLabelsAndReasonsAreShown(t *testing.T) {
 	p.await(shows("#ranges .detail", "rule hot") + "&&" + shows("#range .body p", "."))
 	if p.holds(`document.documentElement.outerHTML.includes('/secret')`) {
 		t.Errorf("the page shows a key:\n%s", p.text())
+	}
+}
+
+func TestTheCauseOfABrokenRuleLeavesRoomForTheNames(t *testing.T) {
+	cluster, p := startCluster(t), newPage(t)
+	admin, down := adminOf(t, cluster), cluster.Members[2]
+	members, err := cluster.Client(t, cluster.Members[0]).MemberList(t.Context())
+	must(t)(nil, err)
+	for _, m := range members.Members {
+		change(t, func() error {
+			_, err := admin.LabelNode(t.Context(), &adminpb.LabelNodeRequest{NodeId: m.ID, Set: []string{"host=" + m.Name}})
+			return err
+		})
+	}
+	must(t)(nil, down.Terminate(t.Context()))
+	change(t, func() error {
+		rule := &adminpb.PlacementRule{Name: "events", Prefix: []byte("/registry/events/"), Replicas: 1, Require: []string{"host=" + down.Name}}
+		_, err := admin.SetRule(t.Context(), &adminpb.SetRuleRequest{Rule: rule, AllowFewerFailures: true, AllowSingleCopy: true})
+		return err
+	})
+	p.do(chromedp.EmulateViewport(1100, 800))
+	p.open(cluster.Members[0])
+	p.await(shows("#rules .bad", "Broken: "))
+	p.screenshot("broken-rule")
+	if p.holds(`[...document.querySelectorAll('#rules strong, #rules .key')].some((e) => e.getClientRects().length > 1)`) {
+		t.Error("the name or the prefix of a rule takes two lines")
 	}
 }
