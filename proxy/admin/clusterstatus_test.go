@@ -132,12 +132,12 @@ func TestStatusAdvisesNoCommandThatWouldBeRefused(t *testing.T) {
 	v := healthyView(7, 3, []uint64{1, 2, 3}, []uint64{3, 4, 5})
 	delete(v.loads, 1)
 	delete(v.loads, 4)
-	want("all ranges have a quorum", command(v, "node-down", 1), "etcdctl member remove 1")
+	want("all ranges have a quorum", command(v, "node-down", 1), "hawser node remove 1")
 	v.loads[2].CorruptReplicas = []*placementpb.ReplicaRef{{RangeId: 1, ReplicaId: 2}}
 	want("another replica is corrupt", command(v, "node-down", 1), "hawser range describe 1")
 	delete(v.loads, 2)
 	want("another replica is down", command(v, "node-down", 1), "hawser range describe 1")
-	want("the node holds no lost range", command(v, "node-down", 4), "etcdctl member remove 4")
+	want("the node holds no lost range", command(v, "node-down", 4), "hawser node remove 4")
 }
 
 func TestImbalanceLeavesOutDrainingNodes(t *testing.T) {

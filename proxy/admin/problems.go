@@ -131,7 +131,7 @@ func (v *clusterView) nodeProblems(n *adminpb.NodeStatus, settings *adminpb.Clus
 		p.NodeId = n.NodeId
 		return p
 	}
-	remove, store := fmt.Sprintf("etcdctl member remove %x", n.NodeId), v.store(n.NodeId)
+	remove, store := fmt.Sprintf("hawser node remove %x", n.NodeId), v.store(n.NodeId)
 	repairAfter := time.Duration(settings.GetRepairAfterMs()) * time.Millisecond
 	switch {
 	case n.UnfitReason == placementpb.UnfitDiskStalled:

@@ -85,7 +85,7 @@ func TestStatusComparesToleranceWithTheSettings(t *testing.T) {
 		"a learner is no voter":          {withLearner(settledView(2, 3, 3), false), "degraded 0/1 under=1 too-few-voters (etcdctl member promote ab)"},
 		"a learner that promotes itself": {withLearner(settledView(2, 3, 3), true), "degraded 0/1 under=1 too-few-voters (hawser job list)"},
 		"a learner that is down": {changed(withLearner(settledView(2, 3, 3), false), func(v *clusterView) { delete(v.loads, 0xab) }),
-			"degraded 0/1 under=1 node-down (etcdctl member remove ab) too-few-voters (hawser node list)"},
+			"degraded 0/1 under=1 node-down (hawser node remove ab) too-few-voters (hawser node list)"},
 		"a spare learner": {withLearner(settledView(3, 3, 0), false), "healthy 1/1 under=0"},
 		"a drained spare": {changed(settledView(4, 3, 0), func(v *clusterView) { v.nodes.Get(4).Draining = true }), "healthy 1/1 under=0"},
 		"a meta vote is missing": {changed(settledView(3, 3, 0), func(v *clusterView) { v.metaVoters = v.metaVoters[:2] }),

@@ -174,7 +174,7 @@ func TestClusterGrowsDrainsAndRepairs(t *testing.T) {
 	c.Members[1].Kill()
 	cli.until("a status with the dead node", func() bool { return cli.status().Quorum })
 	if st := cli.status(); st.Health != "degraded" || st.UnderReplicated != len(ranges)-1 || st.FailuresSurvived != 0 ||
-		st.Problems[0].Command != fmt.Sprintf("etcdctl member remove %x", st.node("n2").ID) {
+		st.Problems[0].Command != fmt.Sprintf("hawser node remove %x", st.node("n2").ID) {
 		t.Errorf("with a dead node: %+v", st)
 	}
 	cli.expect(0, "", "cluster set planner=on repair-after=1s")
