@@ -68,6 +68,13 @@ func TestANodesOwnNameComesBeforeAQuotedOne(t *testing.T) {
 	}
 }
 
+// An unset shell variable must not remove a member that has no name yet.
+func TestAnEmptyNameIsNoNode(t *testing.T) {
+	if id, err := nodeOf("", []*adminpb.NodeInfo{{NodeId: 1, Name: "a"}, {NodeId: 2}}); !exitCodeIs(err, exitUsage) {
+		t.Errorf("it is node %d, %v", id, err)
+	}
+}
+
 func TestCommandsAcceptWhatOthersPrint(t *testing.T) {
 	t.Parallel()
 	asRoot := startWithUsers(t, "/a\xff/k")

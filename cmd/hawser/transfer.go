@@ -40,6 +40,9 @@ func (e env) transferLeader(cmd *cobra.Command, key *rangeKey, args []string) er
 
 // nodeOf finds a node by its name, or by its id: in hexadecimal, as tables have it, or else in decimal, as JSON does.
 func nodeOf(text string, nodes []*adminpb.NodeInfo) (uint64, error) {
+	if text == "" { // It would find a node that has not started.
+		return 0, failf(exitUsage, "the node's name is empty: see \"hawser node list\"")
+	}
 	name := text
 	if !slices.ContainsFunc(nodes, func(n *adminpb.NodeInfo) bool { return n.GetName() == text }) {
 		name = cmp.Or(withoutQuotes(text), text) // A node that has not started has no name.
