@@ -84,7 +84,7 @@ func (e env) printRange(resp *adminpb.DescribeRangeResponse) {
 		rows = append(rows, []string{"damaged", "true"})
 	}
 	if r := resp.Raft; r == nil {
-		rows = append(rows, []string{"raft", "not loaded"})
+		rows = append(rows, []string{"raft", "not loaded on the server that answers"})
 	} else {
 		rows = append(rows,
 			cells("raft term", r.Term),

@@ -216,7 +216,7 @@ func TestRangeDescribe(t *testing.T) {
 		}
 	}
 	code, stdout, _ = execute(t, "", "range", "describe", "2", "--endpoints", addr)
-	if code != 0 || !strings.Contains(stdout, "not loaded") {
+	if code != 0 || !strings.Contains(stdout, "not loaded on the server that answers") {
 		t.Errorf("code %d\n%s", code, stdout)
 	}
 	code, stdout, _ = execute(t, "", "range", "describe", "2", "--endpoints", addr, "-o", "json")

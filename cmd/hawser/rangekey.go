@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -28,6 +29,7 @@ func (e env) addRangeKey(cmd *cobra.Command, usage string, args cobra.Positional
 	cmd.Flags().StringArrayVar(&k.texts, "key", nil, usage+"; with --cert, a first --key is its private key")
 	e.keyFormat.addFlag(cmd)
 	cmd.Args = func(cmd *cobra.Command, given []string) error {
+		hadKey := k.isSet()
 		if err := k.takePrivateKey(); err != nil {
 			return err
 		}
@@ -37,7 +39,14 @@ func (e env) addRangeKey(cmd *cobra.Command, usage string, args cobra.Positional
 		case args == nil:
 			return nil
 		}
-		return args(cmd, slices.Concat(k.texts, given))
+		err := args(cmd, slices.Concat(k.texts, given))
+		switch {
+		case err == nil || !hadKey:
+			return err
+		case k.isSet():
+			return fmt.Errorf("%w, counting --key as the ID", err)
+		}
+		return fmt.Errorf("%w; the first --key is the private key of the certificate", err)
 	}
 	return k
 }
