@@ -187,7 +187,7 @@ func (r *nodeRemoval) remove(ctx context.Context, name string, id uint64) error 
 		case isRefusedAsUnsafe(err) && time.Since(accepted) < min(refusalPatience, r.retryFor):
 			return nil
 		case isRefusedAsUnsafe(err):
-			return status.Errorf(codes.FailedPrecondition, "node %s cannot be removed now (%s); see \"hawser cluster status\", and start or remove the nodes that are down first",
+			return status.Errorf(codes.FailedPrecondition, "node %s cannot be removed now (%s); \"hawser cluster status\" says which node to start or remove first",
 				name, status.Convert(err).Message())
 		case status.Code(err) != codes.DeadlineExceeded && asking.Err() == nil:
 			return err

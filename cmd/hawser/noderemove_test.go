@@ -130,6 +130,9 @@ func TestNodeRemoveDrainsOnlyWhatItCanAndAsksBeforeItShrinks(t *testing.T) {
 		"a slow removal whose answer is lost": {4, func(s *shrinkingCluster) {
 			s.removeErrors = []error{rpctypes.ErrGRPCUnhealthy, status.Error(codes.DeadlineExceeded, ""), rpctypes.ErrGRPCMemberNotFound}
 		}, "", 0, "drain remove remove remove", "remove n2: 0%, 0 of 7 ranges"},
+		"a dead node that a range needs": {3, func(s *shrinkingCluster) {
+			s.nodes[1].Alive, s.removeErrors = false, []error{rpctypes.ErrGRPCUnhealthy}
+		}, "--retry-for 1ms", exitPrecondition, "remove", "says which node to start or remove first"},
 		"an unsafe removal": {4, func(s *shrinkingCluster) { s.removeErrors = []error{rpctypes.ErrGRPCUnhealthy} }, "--retry-for 1ms", exitPrecondition, "drain remove", "unhealthy cluster"},
 	} {
 		s, addr := serveShrinking(t, c.members, c.change)
