@@ -37,6 +37,22 @@ type ration struct {
 	stopped bool
 }
 
+// Ration holds each of some running members at a share of a core, until ctx ends.
+func Ration(ctx context.Context, share float64, members []*processes.Member) error {
+	// The rationer needs a processor at once, however busy the clients are.
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(runtime.NumCPU() + 1))
+	r := &rationer{share: share}
+	for _, m := range members {
+		if err := r.add(m); err != nil {
+			return err
+		}
+	}
+	return r.run(ctx)
+}
+
+// Launcher is launcher.
+var Launcher = launcher
+
 // add adds a running member, before run.
 func (r *rationer) add(m *processes.Member) error {
 	used, err := processes.CPUTime(m.Pid())

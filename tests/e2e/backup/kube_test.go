@@ -39,6 +39,7 @@ type apiServer struct {
 	binary, dir, address string
 	client               *http.Client
 	stop                 func()
+	pid                  int
 	// flags are added to those that every server has.
 	flags []string
 	// accept, unless empty, is the Accept header of requests.
@@ -71,7 +72,7 @@ func (s *apiServer) start(endpoints ...string) {
 	cmd.Args = append(cmd.Args, s.flags...)
 	cmd.Dir, cmd.Env, cmd.Stderr = s.dir, []string{}, log
 	process := must(child.Supervise(cmd))(t)
-	s.stop = process.Kill
+	s.stop, s.pid = process.Kill, process.Pid()
 	t.Cleanup(s.stop)
 	ctx, cancel := context.WithTimeout(t.Context(), hangLimit)
 	defer cancel()
