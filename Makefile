@@ -387,11 +387,7 @@ bench-programs:
 	$(MAKE) build STATIC=$(or $(STATIC),1) COMMIT=$(subst $() ,,$(BENCH_COMMIT))
 	go build -o bin/benchmarks/ ./tests/bench
 
-<<<<<<< HEAD
-.PHONY: bench bench-soak bench-large bench-quick bench-release bench-stores bench-neighbour bench-micro
-=======
-.PHONY: bench bench-soak bench-large bench-kube-storm bench-quick bench-release bench-neighbour bench-micro
->>>>>>> 9ba5a2f0 (wip)
+.PHONY: bench bench-soak bench-large bench-kube-storm bench-quick bench-release bench-stores bench-neighbour bench-micro
 bench: bench-programs ## measure and publish all figures but the next two; resumes if interrupted (80 minutes; needs root and iproute2)
 	bin/benchmarks/bench $(BENCHFLAGS)
 
