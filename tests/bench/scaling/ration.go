@@ -50,9 +50,6 @@ func Ration(ctx context.Context, share float64, members []*processes.Member) err
 	return r.run(ctx)
 }
 
-// Launcher is launcher.
-var Launcher = launcher
-
 // add adds a running member, before run.
 func (r *rationer) add(m *processes.Member) error {
 	used, err := processes.CPUTime(m.Pid())
@@ -114,9 +111,9 @@ func (p *ration) enforce(now time.Time, share float64) error {
 	return p.member.Resume()
 }
 
-// launcher writes a script into dir that runs a server with one processor, in a mount namespace of its own. There,
+// Launcher writes a script into dir that runs a server with one processor, in a mount namespace of its own. There,
 // plain files in place of the control groups state its share as a CPU quota.
-func launcher(dir, binary string, share float64) (string, error) {
+func Launcher(dir, binary string, share float64) (string, error) {
 	const period = 100_000
 	quota := int(share * period)
 	groups := filepath.Join(dir, "cgroup")

@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"runtime"
 	"sync"
 	"time"
 
@@ -17,6 +16,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/hawser-kv/hawser/tests/bench/harness"
+	"github.com/hawser-kv/hawser/tests/support/processes"
 )
 
 // requestLimit is above the servers' own request timeout.
@@ -81,7 +81,7 @@ func CappedCPU(ctx context.Context, r *harness.Run) error {
 		if err != nil {
 			return "", err
 		}
-		return launcher(dir, binary, cpuShare)
+		return Launcher(dir, binary, cpuShare)
 	}}
 	works := []work{
 		smallPuts,
@@ -97,21 +97,15 @@ func CappedCPU(ctx context.Context, r *harness.Run) error {
 // saturateRationed is saturate while each member has cpuShare.
 func saturateRationed(ctx context.Context, r *harness.Run, all []*harness.Cluster, w work) error {
 	const clients = 64
-	// The rationer needs a processor at once, however busy the clients are.
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(runtime.NumCPU() + 1))
-	rations := &rationer{share: cpuShare}
+	var members []*processes.Member
 	for _, c := range all {
-		for _, m := range c.Members {
-			if err := rations.add(m); err != nil {
-				return err
-			}
-		}
+		members = append(members, c.Members...)
 	}
 	var rationing sync.WaitGroup
 	defer rationing.Wait()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	rationing.Go(func() { cancel(rations.run(ctx)) })
+	rationing.Go(func() { cancel(Ration(ctx, cpuShare, members)) })
 	return saturate(ctx, r, all, w, clients)
 }
 
@@ -121,7 +115,7 @@ const RelativeRate = "Puts with a large store, relative to a tiny one"
 // LargeBesideTiny compares the puts of CappedCPU on two clusters of nine members, one of which also holds Sizes.MB.
 func LargeBesideTiny(ctx context.Context, r *harness.Run) error {
 	// The members get their quota after the fill, so that its copies do not crawl.
-	spec := layouts(harness.Spec{Launcher: func(binary string) (string, error) { return launcher(r.Dir, binary, 1) }}, 9)[1]
+	spec := layouts(harness.Spec{Launcher: func(binary string) (string, error) { return Launcher(r.Dir, binary, 1) }}, 9)[1]
 	return eachWork(ctx, r, []harness.Spec{spec.Named("large"), spec.Named("tiny")}, []work{smallPuts}, func(all []*harness.Cluster, w work) error {
 		if err := fillAndRest(ctx, all[0], r.MB); err != nil {
 			return err

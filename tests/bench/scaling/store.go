@@ -72,7 +72,7 @@ func restartWithQuota(ctx context.Context, dir, hawser string, share float64, al
 	if err != nil {
 		return err
 	}
-	if _, err := launcher(dir, binary, share); err != nil {
+	if _, err := Launcher(dir, binary, share); err != nil {
 		return err
 	}
 	for _, c := range all {

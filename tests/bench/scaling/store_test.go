@@ -235,7 +235,7 @@ func TestVolumesOfDifferentSizesFillEvenly(t *testing.T) {
 
 func TestHotKeysMoveWithoutColdData(t *testing.T) {
 	spec, dir := threeReplicas(6), t.TempDir()
-	spec.Launcher = func(binary string) (string, error) { return launcher(dir, binary, 1) }
+	spec.Launcher = func(binary string) (string, error) { return Launcher(dir, binary, 1) }
 	s := startStore(t, spec)
 	s.copying("the load", 4*s.mib, func() { s.check(fill(s.ctx, s.Pool, s.mib, scatteredKey, sparseValue)) })
 	// With this quota, the writes saturate the members that have the keys.

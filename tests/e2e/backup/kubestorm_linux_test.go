@@ -25,13 +25,14 @@ import (
 var (
 	stormShare = flag.Float64("storm-share", 0.09, "the part of a core that each member of BenchmarkEventStorm has")
 	stormRate  = flag.Int("storm-rate", 300, "the events per second that BenchmarkEventStorm offers")
+	quietRate  = flag.Int("storm-quiet-rate", 20, "the writes per second of each quiet writer of BenchmarkEventStorm")
 )
 
 const (
 	// A turn is measured for stormTurn, after stormLead in which queues fill or drain.
 	stormTurn, stormLead = 5 * time.Second, time.Second
-	// stormClients is the most events in flight, and quietRate the writes per second of each quiet writer.
-	stormClients, quietRate = 64, 20
+	// stormClients is the most events in flight.
+	stormClients = 64
 )
 
 // BenchmarkEventStorm measures what a storm of events does to other writes. Each iteration is a calm turn and a stormy one.
@@ -142,7 +143,7 @@ func (s *storm) turn(w *weather, stormy bool) {
 	}
 	loads.Go(func() { s.writeQuietly(ctx, from, &w.throughAPI, s.createConfigMap) })
 	// The two writers take turns, so that they do not queue behind each other.
-	check(s.b, harness.Pause(ctx, time.Second/quietRate/2))
+	check(s.b, harness.Pause(ctx, time.Second/time.Duration(*quietRate)/2))
 	loads.Go(func() { s.writeQuietly(ctx, from, &w.direct, s.createKey) })
 
 	check(s.b, harness.Pause(ctx, time.Until(from)))
@@ -160,7 +161,7 @@ func (s *storm) turn(w *weather, stormy bool) {
 
 // writeQuietly writes on a schedule until ctx ends, and records the writes that begin after a time.
 func (s *storm) writeQuietly(ctx context.Context, from time.Time, latencies *harness.Samples, write func(name string) error) {
-	harness.AtRate(ctx, quietRate, func(int, time.Time) {
+	harness.AtRate(ctx, *quietRate, func(int, time.Time) {
 		began := time.Now()
 		if err := write(uniqueName()); err != nil {
 			s.b.Error(err)
