@@ -321,7 +321,8 @@ func TestOriginalsReplaceOnlyTheStandInsOfControllers(t *testing.T) {
 func TestAStandInGivesWayWhateverWriteHasCausedIt(t *testing.T) {
 	for _, cause := range []string{"the delete of another stand-in", "an earlier plan"} {
 		bubble.Test(t, func(t *testing.T) {
-			s, account, other := newStore(1), object("ServiceAccount", "a", "default"), object("Namespace", "", "other")
+			const plainKey = "/plain"
+			s, account := newStore(1), object("ServiceAccount", "a", "default")
 			standIn, values := account, valuesOf(account)
 			remake := func() {
 				standIn.UID += "-new"
@@ -330,12 +331,12 @@ func TestAStandInGivesWayWhateverWriteHasCausedIt(t *testing.T) {
 			w := s.newRewriter()
 			if cause == "an earlier plan" {
 				s.rewriteWith(t, w, valuesOf(object("Namespace", "", "a")))
-				maps.Copy(values, valuesOf(other)) // It is written first, which gives the controller its turn.
+				values[plainKey] = []byte("x") // It is written before all objects, which gives the controller its turn.
 			} else {
 				remake()
 			}
 			s.controller = func(w write) {
-				if w.key == keyOf(other) || w.key == keyOf(account) && w.value == nil {
+				if w.key == plainKey || w.key == keyOf(account) && w.value == nil {
 					remake()
 				}
 			}

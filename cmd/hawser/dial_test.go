@@ -114,7 +114,7 @@ func TestCommandsConnectAsEtcdctlDoes(t *testing.T) {
 		"--endpoints PLAIN --max-recv-bytes 1":                                          "larger than max",
 		"--endpoints PLAIN --insecure-transport=false":                                  "TLS handshake",
 		"--endpoints PLAIN --cacert KEY":                                                "holds a private key, but no certificate",
-		"--endpoints PLAIN --key KEY":                                                   "together",
+		"--endpoints PLAIN --cert KEY":                                                  "together",
 	} {
 		args := strings.Fields("range list --dial-timeout 1m " + line)
 		for i := range args {
