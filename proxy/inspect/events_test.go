@@ -203,7 +203,7 @@ func TestChangesInCuts(t *testing.T) {
 		}}, []string{`The limit of user "u" is now watchers=3.`, `The quota of "/a/" is now bytes=1GiB.`}},
 		{&placementpb.Cut{Policy: &placementpb.Policy{Limits: []*placementpb.UserLimit{kept}}}, []string{`The quota of "/a/" was removed.`}},
 		{&placementpb.Cut{Nodes: members}, []string{
-			"Member n2 began to drain.", "Member d was added.", "Member n3 was removed.", "n1 now runs release 0.8.0.",
+			"Member n2 began to drain.", "Member d was added.", "Member n3 was removed.", "Member n2 is drained, and holds no ranges.", "n1 now runs release 0.8.0.",
 			"The setting merge-after is now off.", "The setting planner is now off.", "The setting range-max-bytes is now 128KiB.",
 			"The setting repair-after is now 1m30s.", "The setting tenant-history-quota is now 1000.",
 		}},

@@ -56,7 +56,7 @@ func TestDataDirectoryThatCannotBeUsedIsRefusedAndUntouched(t *testing.T) {
 		want error
 	}{
 		{"newer format", func(t *testing.T, dir string) {
-			write(t, filepath.Join(dir, identityFile), `{"format":9,"shape":"unknown"}`)
+			write(t, filepath.Join(dir, identityFile), `{"format":10,"shape":"unknown"}`)
 		}, ErrNewerFormat},
 		{"damaged identity", func(t *testing.T, dir string) {
 			write(t, filepath.Join(dir, identityFile), `{"format":1,"cluster_id":"7","node_id":"8","checksum":1}`)
