@@ -179,6 +179,17 @@ func TestARangeIsNotSplitWhileItIsCopied(t *testing.T) {
 	}
 }
 
+func TestARangeAboveTheLimitThatNothingDividesStillMoves(t *testing.T) {
+	m := newModel(t, 1, 6, 3, 2)
+	m.MaxBytes = 64 * mib
+	for i := range m.Ranges {
+		m.Ranges[i].SplitOrdered, m.Ranges[i].Uncuttable = true, true
+	}
+	if len(movesOf(m)) == 0 {
+		t.Error("nothing moves")
+	}
+}
+
 func TestWhichNeighboursOnOneSetMerge(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(m *model, right *Range)

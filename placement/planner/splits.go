@@ -39,8 +39,8 @@ func (s *step) split() {
 		if cause.Reason == 0 || r.Merging || !s.layout.MayHaveQuorum(&r.Group) || s.isBeingCopied(r) && !r.Refused {
 			continue
 		}
-		// A range that is only hot may still move while its boundary is sought.
-		waits := !split.Divides || s.heat.isCoarse(r)
+		// A range that is only large or hot may move between two orders, since no boundary may ever divide it.
+		waits := split.Key != nil || split.Trim || s.goals[i].needsCut() || s.needsPieces(i) || s.heat.isCoarse(r)
 		ready := !r.SplitOrdered && (r.Measured || split.Key != nil)
 		if ready || waits {
 			s.free[i] = false
