@@ -28,7 +28,7 @@ var memberMutants = []mutant{
 	{
 		name: "move-ignores-zones", rule: "R12",
 		change: "A replica moves to another's zone without anybody's consent.",
-		edits:  []edit{{"placement/planner/safety.go", "s.Nodes < other.Nodes || s.Zones < other.Zones", "s.Nodes < other.Nodes"}},
+		edits:  []edit{{"internal/survival/survival.go", "f.Nodes < other.Nodes || f.Zones < other.Zones", "f.Nodes < other.Nodes"}},
 	},
 	{
 		name: "votes-stay-with-the-dead", rule: repairRule,

@@ -96,8 +96,8 @@ func TestReplaceANodeAsTheManualSays(t *testing.T) {
 	check(t, n3.Wipe())
 
 	const unhealthy, electing = "unhealthy cluster", "leader"
-	lost := o.find(o.run(next("etcdctl member list"), electing), `(?m)^(\w+), started, n3,`)
-	o.run(next("etcdctl member remove", "ID", lost), unhealthy)
+	o.run("etcdctl get a", electing)
+	o.run(next("hawser node remove"), unhealthy)
 	added := o.run(next("etcdctl member add", "https://10.0.0.3:2380", "http://"+n3.Peer), unhealthy)
 	id := o.find(added, `Member +(\w+) added`)
 
