@@ -53,7 +53,8 @@ class Panel {
 
   settle(data, error) {
     if (!showsData()) return;
-    $('main').hidden = false;
+    // Without a selected range the explanation settles with no call, before it is known whether the user must sign in.
+    if (this !== explanation) $('main').hidden = false;
     this.error = error;
     if (error) {
       notice(this.sections[0], error.status ? `Cannot load: ${error.message}` : error.message);
