@@ -103,8 +103,8 @@ func (s *merges) StartMerge(id uint64) bool {
 	s.controlled.Put(x.forControl())
 	s.controlled.Put(y.forControl())
 	s.polling = append(s.polling, m)
-	// The left replicas need only their current span: they apply the merge in log order.
-	m.await(x, 0)
+	// A left replica that is far behind may need a snapshot, which would then carry both spans.
+	m.await(x, x.last)
 	m.await(y, y.last)
 	s.poll(m)
 	return true

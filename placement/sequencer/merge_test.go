@@ -192,6 +192,25 @@ func TestSilentReplicaNeverFreezesARange(t *testing.T) {
 	}
 }
 
+func TestALeftReplicaThatIsBehindHoldsUpTheMerge(t *testing.T) {
+	w := newMergeWorld(t)
+	missed := w.grant(1).First
+	w.start()
+	for range 2 {
+		w.polls[3] = slices.DeleteFunc(w.polls[3], func(p *placementpb.ReplicaPosition) bool { return p.RangeId == 1 && p.Resolved >= missed })
+		w.answer(1, 2, 3)
+	}
+	if w.state.Len() != 3 {
+		t.Fatal("the range has grown although a replica lacks its last write")
+	}
+	w.tick(1)
+	w.answer(1, 2, 3)
+	w.answer(1, 2, 3)
+	if w.state.Len() != 2 {
+		t.Error("no merge after the replica has caught up")
+	}
+}
+
 // A freeze without end would block the range's writes for as long as one replica is down.
 func TestFreezeThawsAndItsReportsDoNotCountAgain(t *testing.T) {
 	w := newMergeWorld(t)
