@@ -143,12 +143,14 @@ func (p *scheduler) valid(s *snapshot, a planner.Action) bool {
 func (p *scheduler) start(x *rangeEntry, a planner.Action) {
 	switch a.Kind {
 	case placementpb.PlacementJob_KIND_SPLIT:
-		if p.orderSplit(x, a.Split); x.splitOrders.count == 1 { // Later orders repeat the first.
+		p.orderSplit(x, a.Split)
+		if x.splitOrders.count == 1 { // Later orders repeat the first.
 			p.view.announce(a.Kind, x.id(), a.Order)
 		}
 	case planner.KindGoal:
 		row := p.table.edit(x)
-		if row.goal = a.Goal; a.Goal.IsByLoad() {
+		row.goal = a.Goal
+		if a.Goal.IsByLoad() {
 			row.bytesAtSpread = row.figures.bytes
 		}
 	case placementpb.PlacementJob_KIND_MERGE:

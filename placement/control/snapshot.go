@@ -55,6 +55,7 @@ func (s *snapshot) cluster(thorough bool) *planner.Cluster {
 	for i := range c.Members {
 		m := &c.Members[i]
 		m.Usage, m.Lost = s.stores[m.NodeID].space(), !c.Paused && s.overdue(m.NodeID)
+		m.NearlyLost = !c.Paused && s.nearlyOverdue(m.NodeID)
 		st := s.stores[m.NodeID]
 		m.Peak = load.PeakOf(st.report.GetUtilization()).Percent
 		if s.now < st.saturatedUntil {

@@ -106,19 +106,24 @@ func (v *view) replicaTarget(list *placementpb.NodeList) int {
 	return v.cfg.Replicas
 }
 
-// overdue reports whether a member has been down for longer than repair-after, or has had a voter
-// that no snapshot reaches.
+// overdue reports whether a member has failed for longer than repair-after.
 func (v *view) overdue(nodeID uint64) bool {
+	return v.hasFailedFor(nodeID, milliseconds(v.settings().GetRepairAfterMs()))
+}
+
+// nearlyOverdue reports the same for half of that time.
+func (v *view) nearlyOverdue(nodeID uint64) bool {
+	return v.hasFailedFor(nodeID, milliseconds(v.settings().GetRepairAfterMs())/2)
+}
+
+// hasFailedFor reports whether a member has been down for some time, or has had a voter that no snapshot reaches. A time of 0 never ends.
+func (v *view) hasFailedFor(nodeID uint64, length planner.Millis) bool {
 	st := v.stores[nodeID]
 	failing := st.fitness.behind.length(v.now)
 	if st.down {
 		failing = max(failing, v.now-st.downSince)
 	}
-	if failing == 0 {
-		return false
-	}
-	after := milliseconds(v.settings().GetRepairAfterMs())
-	return after > 0 && failing >= after
+	return length > 0 && failing >= length
 }
 
 // observe updates the members and the meta group, and reports whether the members have changed.

@@ -140,6 +140,8 @@ func Plan(c *Cluster) []Action { return newStep(c, true).plan() }
 type step struct {
 	*Cluster
 	layout Layout
+	// afterLosses is the layout in which the members that are nearly lost are lost, or nil if there are none.
+	afterLosses *Layout
 	// paced applies the limits of the work in progress.
 	paced bool
 	// free marks the ranges that are steady, have only live replicas, and have no action yet.
@@ -191,6 +193,7 @@ func newStep(c *Cluster, paced bool) *step {
 	for i := 0; paced && !s.repairing && i < len(c.Ranges); i++ {
 		s.repairing = !s.free[i] && s.repairable(&c.Ranges[i].Group)
 	}
+	s.afterLosses = s.layout.withLosses()
 	s.heat = s.measureHeat()
 	s.sortIntoDomains()
 	return s

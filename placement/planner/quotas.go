@@ -12,7 +12,8 @@ func (c *class) setQuotas() bool {
 	for _, relieve := range []bool{true, false} {
 		limits := c.limits(relieve)
 		for zoneLimit := c.domain.zoneLimit; zoneLimit <= c.layout.voters; zoneLimit++ {
-			if c.zoneLimit = zoneLimit; c.fill(limits) {
+			c.zoneLimit = zoneLimit
+			if c.fill(limits) {
 				return true
 			}
 			if relieve {

@@ -50,6 +50,24 @@ func (s *step) repairable(g *Group) bool {
 	return change != nil
 }
 
+// withLosses returns the layout in which the members that are nearly lost are lost, or nil if that changes nothing.
+func (l Layout) withLosses() *Layout {
+	if !slices.ContainsFunc(l.members, func(m Member) bool { return m.NearlyLost && !m.Lost }) {
+		return nil
+	}
+	l.members = slices.Clone(l.members)
+	for i := range l.members {
+		m := &l.members[i]
+		m.Lost = m.Lost || m.NearlyLost
+	}
+	return &l
+}
+
+// repairIsNear reports whether a range will get a new replica unless a member returns soon.
+func (s *step) repairIsNear(r *Range) bool {
+	return s.afterLosses != nil && s.afterLosses.copyIsDue(r.piece())
+}
+
 // abandonMoves gives up the moves that are still copying if their destination is full, or if they
 // are optional and a repair or an urgent split is due. A move off a lost or corrupt replica is itself a repair.
 // A new sequencer may begin the move of a large range before it knows the size, and that is given up too.

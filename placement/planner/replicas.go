@@ -20,6 +20,8 @@ type Member struct {
 	// A move to a Stalled member is abandoned, and the replicas of a Lost or Draining member
 	// are moved away. Stalled and Lost members have been down, or unable to take a snapshot, for some time.
 	Stalled, Lost, Draining bool
+	// A NearlyLost member has failed for half the time that makes it Lost.
+	NearlyLost bool
 	Usage
 	// An Unfit member has recently failed to take a replica. Moves avoid it.
 	Unfit bool

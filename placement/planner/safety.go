@@ -96,7 +96,8 @@ func (l Layout) Keeper(g *Group, from uint64) (keeper *Member) {
 	for i := range l.members {
 		m := &l.members[i]
 		if l.isCandidate(m) && g.Desc.ReplicaOn(m.NodeID) == nil && l.Judge(g, from, m)&LowersSurvival == 0 {
-			if keeper = m; !m.Down {
+			keeper = m
+			if !m.Down {
 				break
 			}
 		}

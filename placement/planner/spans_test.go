@@ -165,6 +165,28 @@ func TestALostMemberIsRebuiltInPiecesBySeveral(t *testing.T) {
 	}
 }
 
+func TestARepairFindsItsPiecesCut(t *testing.T) {
+	for _, members := range []int{3, 9} {
+		m := newStore(t, members, 12*gib)
+		m.converge()
+		m.copied = 0
+		resting, absent := len(m.Ranges), &m.Members[0]
+		absent.Heard, absent.Down, absent.NearlyLost = false, true, true
+		m.converge()
+		for _, r := range m.Ranges {
+			toBeCopied := members > 3 && r.Desc.HasVoterOn(absent.NodeID)
+			if isPiece := r.Bytes <= PieceBytes; isPiece != toBeCopied {
+				t.Fatalf("%d members: %v has %d MiB", members, r.Desc, r.Bytes/mib)
+			}
+		}
+		absent.Heard, absent.Down, absent.NearlyLost = true, false, false
+		m.wantRest(resting)
+		if m.copied > 0 {
+			t.Errorf("%d members copied %d MiB for one that returned in time", members, m.copied/mib)
+		}
+	}
+}
+
 func TestARangeIsNotSplitWhileItIsCopied(t *testing.T) {
 	for name, copying := range map[string]*rangepb.Replica{
 		"a move":        {NodeId: 4, ReplicaId: 4, Learner: true, Replaces: 1, Reason: rangepb.MoveReason_MOVE_REASON_REQUESTED},

@@ -45,7 +45,8 @@ func (s *step) split() {
 		if ready || waits {
 			s.free[i] = false
 		}
-		if splits += count(ready); ready && (!s.paced || splits <= maxSplits) {
+		splits += count(ready)
+		if ready && (!s.paced || splits <= maxSplits) {
 			s.actions = append(s.actions, Action{Kind: placementpb.PlacementJob_KIND_SPLIT, Range: i, Order: Order{Cause: cause}, Split: split})
 		}
 	}
@@ -102,15 +103,15 @@ func (s *step) loadCause(r *Range, on string) Cause {
 	return Cause{rangepb.MoveReason_MOVE_REASON_LOAD, fmt.Sprintf("it has %.0f%% of the cluster's load on %s", 100*r.Load/max(s.heat.total, 1), on)}
 }
 
-// needsPieces reports whether a range is about to be copied, and is too large for that. A forecast copies in no time,
-// so it cuts only a range that fits nowhere.
+// needsPieces reports whether a range is about to be copied, and is too large for that. A repair's pieces are cut
+// before it is due. A forecast copies in no time, so it cuts only a range that fits nowhere.
 func (s *step) needsPieces(i int) bool {
 	r := &s.Ranges[i]
 	if r.Bytes <= PieceBytes || r.Uncuttable {
 		return false
 	}
 	if s.layout.Steady(&r.Group) {
-		return s.paced && s.goals[i] != nil
+		return s.paced && (s.goals[i] != nil || s.repairIsNear(r))
 	}
 	return s.layout.copyIsDue(r.piece()) && (s.paced || !s.layout.copyIsDue(r.whole()))
 }

@@ -51,7 +51,7 @@ var headlines = []headline{
 		"large-beside-tiny", harness.Hawser, harness.Sizes{Rounds: 1, MB: 4096, Keys: 20_000, Time: 2 * minute, Period: minute},
 		[]string{scaling.RelativeRate},
 	},
-	{"repair", harness.Hawser, harness.Sizes{Rounds: 1, MB: 4096, Settle: 5 * second}, []string{scaling.RepairTime}},
+	{"repair", harness.Hawser, harness.Sizes{Rounds: 1, MB: 4096, Settle: 25 * second}, []string{scaling.RepairTime}},
 	{"lagging-quorum", harness.Hawser, harness.Sizes{Rounds: 1, MB: 4096}, pauseFigures},
 	{"lagging-quorum-six", harness.Hawser, harness.Sizes{Rounds: 1, MB: 4096}, pauseFigures},
 }

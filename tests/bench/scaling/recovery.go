@@ -70,7 +70,15 @@ func withRestingStore(ctx context.Context, r *harness.Run, members int, measure 
 	})
 }
 
+// setRepairAfter changes that setting.
+func setRepairAfter(ctx context.Context, c *harness.Cluster, d time.Duration) error {
+	settings := &adminpb.ClusterSettings{RepairAfterMs: new(uint64(d.Milliseconds()))}
+	_, err := c.Admin().SetSettings(ctx, &adminpb.SetSettingsRequest{Settings: settings})
+	return err
+}
+
 // Repair kills one of nine members, and measures from the end of repair-after until each range has three voters without it.
+// To know that moment, it lowers the setting when five sixths of it have passed, which is Sizes.Settle.
 func Repair(ctx context.Context, r *harness.Run) error {
 	return withRestingStore(ctx, r, 9, func(c *harness.Cluster) error {
 		before, err := c.Admin().ClusterStatus(ctx, &adminpb.ClusterStatusRequest{})
@@ -80,12 +88,15 @@ func Repair(ctx context.Context, r *harness.Run) error {
 		lost := before.Nodes[slices.IndexFunc(before.Nodes, func(n *adminpb.NodeStatus) bool {
 			return n.Name != c.Members[0].Name && !slices.Contains(before.MetaVoters, n.NodeId)
 		})]
+		if err := setRepairAfter(ctx, c, r.Settle*6/5); err != nil {
+			return err
+		}
 		memberNamed(c, lost.Name).Kill()
 		if err := harness.Pause(ctx, r.Settle); err != nil {
 			return err
 		}
 		began := time.Now()
-		if _, err := c.Admin().SetSettings(ctx, &adminpb.SetSettingsRequest{Settings: &adminpb.ClusterSettings{RepairAfterMs: new(uint64(1000))}}); err != nil {
+		if err := setRepairAfter(ctx, c, time.Second); err != nil {
 			return err
 		}
 		receivers := map[uint64]bool{}
