@@ -69,7 +69,7 @@ func (c *compaction) BeginPass(to Thresholds) error {
 	complete := c.indexComplete()
 	c.Lock()
 	defer c.Unlock()
-	for _, p := range c.reader.pending.all() {
+	for p := range c.reader.pending.all().each() {
 		if p.rev <= to.Highest(p.start, p.end) {
 			return ErrPending
 		}

@@ -83,8 +83,8 @@ func (s *Store) PendingIn(start, end []byte) []PendingSpan {
 
 // spans returns the chosen deletions.
 func (l pendingList) spans(chosen func(*pendingDeletion) bool) (spans []PendingSpan) {
-	for i := range l {
-		if p := &l[i]; chosen(p) {
+	for p := range l.each() {
+		if chosen(p) {
 			spans = append(spans, PendingSpan{p.start, p.end, p.rev})
 		}
 	}

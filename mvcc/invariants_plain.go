@@ -182,7 +182,7 @@ func (r *plainReader) hides(key []byte, rev int64) bool {
 	if _, ok := r.touched[string(key)]; ok || slices.ContainsFunc(r.deleted, func(s overlaySpan) bool { return s.contains(key) }) {
 		return true
 	}
-	return slices.ContainsFunc(r.c.pending, func(p pendingDeletion) bool {
+	return slices.ContainsFunc(slices.Collect(r.c.pending.each()), func(p *pendingDeletion) bool {
 		return rev < p.rev && p.rev <= r.rev && inSpans([]Access{{Start: p.start, End: p.end}}, key)
 	})
 }

@@ -70,11 +70,9 @@ func (s *Store) MaterialiseStep(maxKeys int) (did Materialised, err error) {
 // nextPending returns the deletion that is to be written out next, nil if there is none:
 // the oldest that is not blocked, is committed, and has no keys of one that is older.
 func (s *Store) nextPending() (*pendingDeletion, error) {
-	list := s.pending.all()
-	var uncommitted pendingList
-	for i := range list {
-		p := &list[i]
-		if p.blocked || uncommitted.overlaps(p) {
+	var uncommitted []*pendingDeletion
+	for p := range s.pending.all().each() {
+		if p.blocked || p.overlaps(uncommitted) {
 			continue
 		}
 		switch row, err := s.metaRow(p.key()); {
@@ -83,19 +81,14 @@ func (s *Store) nextPending() (*pendingDeletion, error) {
 		case row != nil:
 			return p, nil
 		}
-		uncommitted = append(uncommitted, *p)
+		uncommitted = append(uncommitted, p)
 	}
 	return nil, nil
 }
 
-// overlaps says whether one of the deletions has keys of p.
-func (l pendingList) overlaps(p *pendingDeletion) bool {
-	return slices.ContainsFunc(l, func(q pendingDeletion) bool { return p.touches(q.start, q.end) })
-}
-
-// blocks says whether one of the deletions is blocked and has keys of p.
-func (l pendingList) blocks(p *pendingDeletion) bool {
-	return slices.ContainsFunc(l, func(q pendingDeletion) bool { return q.blocked && p.touches(q.start, q.end) })
+// overlaps says whether one of the others has keys of p.
+func (p *pendingDeletion) overlaps(others []*pendingDeletion) bool {
+	return slices.ContainsFunc(others, func(q *pendingDeletion) bool { return p.touches(q.start, q.end) })
 }
 
 // Block has MaterialiseStep leave out the deletion that an error names, and the later
@@ -106,13 +99,17 @@ func (s *Store) Block(e *SpanError) {
 	defer s.pending.step.Unlock()
 	s.pending.mu.Lock()
 	defer s.pending.mu.Unlock()
-	list := slices.Clone(s.pending.all())
-	for i := range list {
-		p := &list[i]
-		if p.rev == e.Revision && p.sub == e.Sub || list[:i].blocks(p) {
-			p.blocked = true
+	var all []pendingDeletion
+	var blocked []*pendingDeletion
+	for p := range s.pending.all().each() {
+		d := *p
+		d.blocked = d.blocked || d.rev == e.Revision && d.sub == e.Sub || d.overlaps(blocked)
+		if d.blocked {
+			blocked = append(blocked, p)
 		}
+		all = append(all, d)
 	}
+	list := newPendingList(all)
 	s.pending.list.Store(&list)
 }
 

@@ -139,7 +139,7 @@ func TestWhatIsNotCommittedHoldsUpNoOther(t *testing.T) {
 		h.put(k, "1")
 	}
 	h.deleteSpan("a", "b")
-	p := (*h.s.pending.list.Load())[0]
+	p := h.s.pending.all()[0].deletions[0]
 	h.put("a1", "2")
 	h.put("a2", "2")
 	h.deleteSpan("a", "a3")

@@ -7,13 +7,13 @@ import "github.com/cockroachdb/pebble/v2"
 // PendingDeletionsIn returns the span deletions whose tombstones are not written yet.
 func PendingDeletionsIn(r pebble.Reader) ([]PendingSpan, error) {
 	list, err := readPending(r)
-	return list.spans(func(*pendingDeletion) bool { return true }), err
+	return newPendingList(list).spans(func(*pendingDeletion) bool { return true }), err
 }
 
 // PendingIn reports whether a deletion that touches [start, end) is pending in a view of an engine.
 func PendingIn(r pebble.Reader, start, end []byte) (bool, error) {
 	list, err := readPending(r)
-	return list.from(start, end, 0) != latestRevision, err
+	return newPendingList(list).from(start, end, 0) != latestRevision, err
 }
 
 // FirstEventKey returns the key of the first change of a revision, or nil if the revision index

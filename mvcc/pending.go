@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -40,8 +39,7 @@ import (
 // or in both. Who needs the rows themselves (the revision index, the hash, a
 // compaction) has to wait: see EventsComplete and ErrPending.
 type pendings struct {
-	// list is in the order of revision and sub, and nearly always empty.
-	// Nobody changes a list that was stored.
+	// list is nearly always empty.
 	list atomic.Pointer[pendingList]
 
 	mu   sync.Mutex // held by who changes the list
@@ -49,8 +47,6 @@ type pendings struct {
 
 	leases pendingLeases
 }
-
-type pendingList []pendingDeletion
 
 // all returns the list, which must not be changed.
 func (p *pendings) all() pendingList { return *p.list.Load() }
@@ -139,30 +135,8 @@ func (p *pendingDeletion) covers(prefix []byte) bool {
 	return bytes.Compare(p.lower, prefix) <= 0 && bytes.Compare(prefix, p.upper) < 0
 }
 
-// kills returns the revision at which a version of the key with the prefix was
-// deleted, of those up to readRev; 0 if it was not. It is for the newest version at
-// or below readRev.
-func (l pendingList) kills(prefix []byte, rev, readRev int64) int64 {
-	for i := range l {
-		p := &l[i]
-		if p.rev > readRev {
-			return 0
-		}
-		if rev < p.rev && p.covers(prefix) {
-			return p.rev
-		}
-	}
-	return 0
-}
-
-// killsKey is kills for a user key.
-func (l pendingList) killsKey(key []byte, rev, readRev int64) bool {
-	var few [128]byte
-	return len(l) > 0 && l.kills(appendVersionPrefix(few[:0], key), rev, readRev) != 0
-}
-
 // readPending returns the deletions that an engine has stored, up to the first unreadable one.
-func readPending(r pebble.Reader) (list pendingList, err error) {
+func readPending(r pebble.Reader) (list []pendingDeletion, err error) {
 	err = visitMeta(r, pendingName, func(rest, row []byte) error {
 		d, err := decodePending(rest, row)
 		if d.inherited = true; err == nil {
@@ -177,20 +151,11 @@ func readPending(r pebble.Reader) (list pendingList, err error) {
 func (p *pendings) set(d pendingDeletion, keep bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	list := slices.Clone(p.all())
-	i, found := slices.BinarySearchFunc(list, d, func(a, b pendingDeletion) int {
-		return cmp.Or(cmp.Compare(a.rev, b.rev), cmp.Compare(a.sub, b.sub))
-	})
-	switch {
-	case !keep && found:
-		list = slices.Delete(list, i, i+1)
-	case !keep:
-	case found:
-		d.blocked = list[i].blocked
-		list[i] = d
-	default:
-		d.blocked = list[:i].blocks(&d)
-		list = slices.Insert(list, i, d)
+	list := p.all()
+	if keep {
+		list = list.with(d)
+	} else {
+		list = list.without(&d)
 	}
 	p.list.Store(&list)
 }
@@ -202,7 +167,7 @@ func (s *Store) hasDeletion(p *pendingDeletion) (has bool, err error) {
 	if p.rev > s.recent.known {
 		return false, nil
 	}
-	if slices.ContainsFunc(s.pending.all(), func(q pendingDeletion) bool { return q.rev == p.rev && q.sub == p.sub }) {
+	if s.pending.all().has(p) {
 		return true, nil
 	}
 	epoch := s.reader.indexEpoch.Load()
@@ -240,20 +205,26 @@ type PendingStats struct {
 	Oldest int64
 }
 
-// PendingStats returns what is not written out yet.
-func (s *Store) PendingStats() (st PendingStats) {
-	for _, p := range s.pending.all() {
-		st.Oldest = cmp.Or(st.Oldest, p.rev)
-		st.Spans++
-		keys := max(p.left, 1) // its count may be used up before its span is
-		st.Keys += keys
-		if p.blocked {
-			st.Blocked++
-			st.BlockedKeys += keys
-		}
+// add takes in the figures of later deletions.
+func (st *PendingStats) add(later PendingStats) {
+	st.Oldest = cmp.Or(st.Oldest, later.Oldest)
+	st.Spans += later.Spans
+	st.Blocked += later.Blocked
+	st.Keys += later.Keys
+	st.BlockedKeys += later.BlockedKeys
+}
+
+func (p *pendingDeletion) stats() PendingStats {
+	keys := max(p.left, 1) // its count may be used up before its span is
+	st := PendingStats{Spans: 1, Keys: keys, Oldest: p.rev}
+	if p.blocked {
+		st.Blocked, st.BlockedKeys = 1, keys
 	}
 	return st
 }
+
+// PendingStats returns what is not written out yet.
+func (s *Store) PendingStats() PendingStats { return s.pending.all().stats() }
 
 // Pending returns the number of keys whose deletion is not written out yet, but for
 // what is blocked.
@@ -279,18 +250,6 @@ func (s *Store) PendingFrom() int64 { return s.pending.all().from(nil, nil, 0) }
 func (s *Store) EventsComplete(start, end []byte, after int64) int64 {
 	if rev := s.pending.all().from(start, end, after); rev != latestRevision {
 		return rev - 1
-	}
-	return latestRevision
-}
-
-// from returns the revision of the oldest deletion above after of keys in
-// [start, end), end empty for the end of the keyspace, latestRevision if there is none.
-func (l pendingList) from(start, end []byte, after int64) int64 {
-	for i := range l {
-		p := &l[i]
-		if p.rev > after && p.touches(start, end) {
-			return p.rev
-		}
 	}
 	return latestRevision
 }

@@ -13,7 +13,7 @@ func TestAStepTakesNoLeaseFromAKeyThatIsPutAgain(t *testing.T) {
 		applied(t, s, int64(i+2), Effect{Key: []byte(k), Version: 1, Lease: lease})
 	}
 	applied(t, s, 10, Effect{Key: []byte("a"), End: []byte("z"), Count: 3, Tombstone: true})
-	m := materialising{s: s, b: s.db.NewBatch(), p: (*s.pending.list.Load())[0]}
+	m := materialising{s: s, b: s.db.NewBatch(), p: s.pending.all()[0].deletions[0]}
 	if err := m.stage(10); err != nil {
 		t.Fatal(err)
 	}

@@ -214,7 +214,7 @@ func TestDamagedPendingDeletionIsFound(t *testing.T) {
 	h.put("a", "1")
 	h.put("b", "1")
 	h.deleteSpan("a", "c")
-	p := (*h.s.pending.list.Load())[0]
+	p := h.s.pending.all()[0].deletions[0]
 	for name, row := range map[string][]byte{
 		"empty":        {},
 		"newer format": {9, 0, 2, 1, 'a', 'c'},

@@ -12,7 +12,7 @@ import (
 // has once its pending deletions are finished.
 type PendingTombstones struct {
 	// list is advanced as a step would advance it.
-	list pendingList
+	list []pendingDeletion
 	// prefix and above identify the previous version.
 	prefix []byte
 	above  Place

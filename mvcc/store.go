@@ -133,7 +133,7 @@ func Open(db *pebble.DB, host Host, opts Options) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.pending.list.Store(&pending)
+	s.pending.list.Store(new(newPendingList(pending)))
 	if s.recent.known, err = s.lastRevision(); err != nil {
 		return nil, err
 	}
@@ -192,7 +192,7 @@ func (s *Store) lastRevision() (rev int64, err error) {
 		}
 		return cmp.Or(err, c.it.Error())
 	})
-	for _, p := range s.pending.all() {
+	for p := range s.pending.all().each() {
 		rev = max(rev, p.rev)
 	}
 	return rev, err

@@ -65,13 +65,13 @@ func (s *Store) BlockedSpans() []PendingSpan {
 func (s *Store) DropBlocked(b *pebble.Batch, start, end []byte) error {
 	s.pending.step.Lock()
 	defer s.pending.step.Unlock()
-	var dropped pendingList
-	for _, p := range s.pending.all() {
+	var dropped []pendingDeletion
+	for p := range s.pending.all().each() {
 		if p.blocked && p.touches(start, end) {
 			if err := b.Delete(p.key(), nil); err != nil {
 				return err
 			}
-			dropped = append(dropped, p)
+			dropped = append(dropped, *p)
 		}
 	}
 	if err := b.Commit(pebble.Sync); err != nil {

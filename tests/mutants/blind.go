@@ -29,7 +29,7 @@ var blindMutants = []mutant{
 	{
 		name: "pending-deletion-one-late", rule: "R5",
 		change: "A read at exactly the revision of a pending span deletion still sees the deleted keys.",
-		edits:  []edit{{"mvcc/pending.go", "if p.rev > readRev {", "if p.rev >= readRev {"}},
+		edits:  []edit{{"mvcc/pending_list.go", "if p.rev > readRev {", "if p.rev >= readRev {"}},
 	},
 	{
 		name: "read-awaits-first-mark", rule: "R5",

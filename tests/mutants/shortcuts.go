@@ -145,7 +145,7 @@ var shortcutMutants = []mutant{
 	{
 		name: "deletion-hides-later-put", rule: shortcutRule,
 		change: "A pending deletion also hides keys that were put after it.",
-		edits:  []edit{{"mvcc/pending.go", "if rev < p.rev && p.covers(prefix) {", "if p.covers(prefix) {"}},
+		edits:  []edit{{"mvcc/pending_list.go", "if rev < p.rev && p.covers(prefix) {", "if p.covers(prefix) {"}},
 	},
 	{
 		name: "revoked-span-ends-early", rule: shortcutRule,
