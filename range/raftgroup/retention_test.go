@@ -144,8 +144,17 @@ func TestGroupWithALargeLogStaysAwake(t *testing.T) {
 	}
 }
 
+func TestSplitOfASmallRangeShortensTheLogOfAnAbsentReplica(t *testing.T) {
+	limit := uint64(lastingLimit)
+	n := outage(t, &limit)
+	n.writeMiB(t, 1, 1)
+	limit = 1
+	n.writeMiB(t, 1, 1)
+	n.wantShortLogs(t, 1, 2)
+}
+
 func TestSplitDoesNotShortenTheLogOfAnAbsentReplica(t *testing.T) {
-	limit := uint64(8 << 20)
+	limit := uint64(2 * lastingLimit)
 	n := outage(t, &limit)
 	n.writeMiB(t, 1, 1)
 	limit = 1

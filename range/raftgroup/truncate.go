@@ -19,7 +19,7 @@ type cutter struct {
 	// minEntries and minBytes are worth a cut: truncateEntries, or keepEntries if these are
 	// fewer, and truncateBytes. Less in tests.
 	minEntries, minBytes uint64
-	// limit is Config.LogLimit, and peakLimit the most that it has returned since a replica fell behind.
+	// limit is Config.LogLimit, and peakLimit the most above lastingLimit that it has returned since a replica fell behind.
 	limit     func() uint64
 	peakLimit uint64
 	// leaderFirst is the first index of the leader's log in leaderTerm, or 0 if it has not said.
@@ -47,15 +47,21 @@ func (c *cutter) worth(log *raftlog.Log, at uint64) bool {
 	return at >= first && (at-first+1 >= c.minEntries || log.BytesTo(at) >= c.minBytes)
 }
 
-// limitForLaggard returns the limit of a log that a replica still needs. A split does not lower it: that replica
-// has the range as it was, and without the log it would need snapshots of both halves.
+// lastingLimit lies above the limit of a range that the planner has cut into a piece. Snapshots of both halves of
+// such a piece take less time than the replay of its log.
+const lastingLimit = 192 << 20
+
+// limitForLaggard returns the limit of a log that a replica still needs. The split of a large range does not lower it:
+// that replica has the range as it was, and without the log it would need snapshots of both halves.
 func (c *cutter) limitForLaggard() uint64 {
 	limit := c.limit()
 	if limit == 0 || limit == math.MaxUint64 {
 		return limit
 	}
-	c.peakLimit = max(c.peakLimit, limit)
-	return c.peakLimit
+	if limit > lastingLimit {
+		c.peakLimit = max(c.peakLimit, limit)
+	}
+	return max(c.peakLimit, limit)
 }
 
 // allows reports whether a log of this size may be retained for other replicas.
