@@ -11,8 +11,8 @@ import (
 // wait for all that the voter has missed. So the written keys are cut into pieces early, while the log before the splits is short.
 
 const (
-	// toleratedLag is replayed in about the time of an election.
-	toleratedLag = 16 << 20
+	// toleratedLag is replayed in a small part of an election timeout.
+	toleratedLag = 8 << 20
 	// A voter that has missed one part in missedShare of a range, or of mostReplayed, is about to need a snapshot.
 	missedShare, mostReplayed = 4, 4 << 30
 	// lagMemory is how long a report holds. A range that is no longer written gets no further one.
@@ -23,11 +23,14 @@ const (
 type lag struct {
 	// behindUntil is the end of lagMemory, if some voter had not caught up at the leader's last report.
 	behindUntil planner.Millis
-	// missed is the bytes written since no voter was behind or down, also before a split.
-	missed float64
+	// written and grown estimate the bytes written since no voter was behind or down, also before a split. The first sums
+	// rates, which follow a burst slowly. The second is the growth of the range, which a compaction can hide.
+	written, grown float64
 	// formerBytes is the size that the range had before its splits in that time, or 0. Its log has those splits.
 	formerBytes int64
 }
+
+func (l *lag) missed() float64 { return max(l.written, l.grown) }
 
 func (l *lag) isBehind(now planner.Millis) bool { return now < l.behindUntil }
 
@@ -37,12 +40,15 @@ func (v *view) hasAbsentVoter(d *rangepb.RangeDescriptor) bool {
 }
 
 // watchLag follows a node's new figures of a range. It asks the leader of a written range for the progress of the
-// others if that could lead to a cut, or end one.
+// others if that could lead to a cut, or end one. A cut that is due is planned at once.
 func (d *Directory) watchLag(x *rangeEntry, nodeID uint64) {
 	f := d.table.measure(x)
 	behind := f.lag.isBehind(d.view.now)
 	if !behind && !d.view.hasAbsentVoter(x.Desc) {
 		f.lag = lag{}
+	}
+	if f.outrunsAVoter() && (f.bytes > planner.PieceBytes || f.buriesSplits()) {
+		d.scheduler.urgent = true // Each moment adds to what the voter must replay before it reaches the split.
 	}
 	if nodeID == f.leader && !x.active && f.writeBytes > 0 && (f.bytes > planner.PieceBytes || behind) {
 		d.host.PollReplicas(x.id(), false)
@@ -61,9 +67,14 @@ func (d *Directory) judgeVoters(x *rangeEntry, progress []*rangepb.ReplicaProgre
 }
 
 // outrunsAVoter reports whether a range is being written, and a voter has missed more than a short replay.
-func (f *rangeFigures) outrunsAVoter() bool { return f.writeBytes > 0 && f.lag.missed > toleratedLag }
+func (f *rangeFigures) outrunsAVoter() bool { return f.writeBytes > 0 && f.lag.missed() > toleratedLag }
+
+// buriesSplits reports whether the writes that a voter misses go to a log that has the splits of a large range.
+func (f *rangeFigures) buriesSplits() bool {
+	return f.outrunsAVoter() && f.lag.formerBytes > planner.PieceBytes*3/2
+}
 
 // snapshotIsNear reports whether a voter has missed so much that the log may soon be dropped.
 func (f *rangeFigures) snapshotIsNear() bool {
-	return missedShare*f.lag.missed > float64(min(f.bytes, mostReplayed))
+	return missedShare*f.lag.missed() > float64(min(f.bytes, mostReplayed))
 }

@@ -60,7 +60,7 @@ func (s *snapshot) limitSizes() func(*planner.Range, rangeFigures) {
 		case len(takes) < 2: // nobody sends a snapshot
 		case lags && (f.outrunsAVoter() || f.snapshotIsNear()):
 			r.MaxBytes = min(limit, planner.PieceBytes)
-			r.BuriesSplits = f.outrunsAVoter() && f.lag.formerBytes > planner.PieceBytes*3/2
+			r.BuriesSplits = f.buriesSplits()
 		case !absent: // An absent member replays the log, whatever its space.
 			r.MaxBytes = limit
 		}

@@ -11,6 +11,8 @@ import (
 const (
 	// minShare is the least part of a range that one split cuts off. A smaller piece takes several.
 	minShare = 1.0 / 16
+	// oneKeyShare stands for the part of a range that its first key has.
+	oneKeyShare = 1e-6
 	// trimmedBytes is the size up to which a hot range is moved without a look for cold keys.
 	trimmedBytes = 16 << 20
 )
@@ -18,7 +20,7 @@ const (
 // Split says where a range is to be cut. A replica chooses the key, unless that is given.
 type Split struct {
 	Key []byte
-	// Share is the part of the bytes that the left side gets, or with ByLoad of the load. It is 0 with Key and Trim.
+	// Share is the part of the bytes that the left side gets, or with ByLoad of the load. It is 0 if that is unknown, as for Trim.
 	Share  float64
 	ByLoad bool
 	// KeepTransactions: the boundary must cut few transactions, since that costs CPU.
@@ -79,7 +81,7 @@ func (s *step) splitOf(i int) (Split, Cause) {
 	case r.Refused, r.MaxBytes > 0 && r.Bytes > r.MaxBytes:
 		return half, Cause{rangepb.MoveReason_MOVE_REASON_DISK_SPACE, fmt.Sprintf("its %s are too much for one snapshot to a member that is behind or short of space", sizeText(r.Bytes))}
 	case s.needsNewLog(r):
-		return Split{Key: justAfter(r.Desc.Start)}, Cause{rangepb.MoveReason_MOVE_REASON_BYTES, "a member that is behind needs its log, so the writes go to a new one"}
+		return Split{Key: justAfter(r.Desc.Start), Share: oneKeyShare}, Cause{rangepb.MoveReason_MOVE_REASON_BYTES, "a member that is behind needs its log, so the writes go to a new one"}
 	case goal == nil && s.needsTrim(i) && !r.Fresh:
 		return Split{ByLoad: true, Trim: true}, s.loadCause(r, "a saturated member, and its hot keys are to move without the cold ones")
 	case r.Overloaded:

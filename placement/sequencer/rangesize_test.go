@@ -58,10 +58,10 @@ func TestALargeRangeIsSplitOnceAVoterHasMissedMoreThanAShortReplay(t *testing.T)
 		splits     bool
 	}{
 		"all keep up":             {writeBytes: 50 << 20},
-		"little missed":           {down: true, writeBytes: 256 << 10},
+		"little missed":           {down: true, writeBytes: 128 << 10},
 		"much missed":             {down: true, writeBytes: 1 << 20, splits: true},
 		"a live voter lags":       {lags: true, writeBytes: 1 << 20, splits: true},
-		"it lags by a few writes": {lags: true, writeBytes: 256 << 10},
+		"it lags by a few writes": {lags: true, writeBytes: 128 << 10},
 	} {
 		m := newElasticModel(t, 1, 3, 3, 1)
 		m.down[3] = c.down
@@ -70,6 +70,19 @@ func TestALargeRangeIsSplitOnceAVoterHasMissedMoreThanAShortReplay(t *testing.T)
 		if m.splitOrders > 0 != c.splits {
 			t.Errorf("%s: %d orders to split 300 GiB", name, m.splitOrders)
 		}
+	}
+}
+
+func TestABurstThatAVoterMissesShowsInTheSizeBeforeTheRate(t *testing.T) {
+	m := newElasticModel(t, 1, 3, 3, 1)
+	m.down[3] = true
+	m.reportWrites(50, false, 300<<30, 1)
+	if m.splitOrders > 0 {
+		t.Fatal("a split was ordered before the burst")
+	}
+	m.reportWrites(20, false, 300<<30+20<<20, 1)
+	if m.splitOrders == 0 {
+		t.Error("no split was ordered after 20 MiB")
 	}
 }
 

@@ -150,12 +150,14 @@ func (m *Monitor) measureLoad() {
 		reads, readBytes := node.Reads(id), m.cfg.ReadBytes(id)
 		a := activity{reads: reads - r.reads, readBytes: readBytes - r.readBytes}
 		r.reads, r.readBytes = reads, readBytes
+		r.recent = nil
 		if w := written[id]; w != nil {
 			a.writes, a.writeBytes = w.revisions, w.bytes
+			r.recent = w.recent(max(m.durations[m.ticks%windowTicks], tickInterval))
 			workerWrites[node.WorkerOf(id)] += w.versions
 		}
 		if r.learner { // it applies a backlog
-			r.load = window{missing: windowTicks}
+			r.load, r.recent = window{missing: windowTicks}, nil
 			continue
 		}
 		r.load.record(m.ticks, a)

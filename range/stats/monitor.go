@@ -130,7 +130,10 @@ type Monitor struct {
 }
 
 // writes is what a range applied during one tick.
-type writes struct{ revisions, versions, bytes int64 }
+type writes struct {
+	revisions, versions, bytes int64
+	keys                       [][]byte
+}
 
 // replica is what is known of one local replica.
 type replica struct {
@@ -144,6 +147,7 @@ type replica struct {
 	// learner is set while the local replica is one.
 	learner bool
 	load    window
+	recent  recentWrites
 	// reads and readBytes are the node's counters at the last tick.
 	reads, readBytes int64
 	overloaded       bool
@@ -198,6 +202,7 @@ func (m *Monitor) Applied(rangeID uint64, events []mvcc.Event) {
 		m.inbox.writes[rangeID] = w
 	}
 	w.versions += int64(len(events))
+	w.sample(events[0].Kv.Key)
 	for i := range events {
 		w.bytes += int64(len(events[i].Kv.Key) + len(events[i].Kv.Value))
 		if i == 0 || events[i].Revision != events[i-1].Revision {
@@ -295,7 +300,7 @@ func (m *Monitor) setReplicas(descriptors []*rangepb.RangeDescriptor) {
 		return cmp.Or(bytes.Compare(a.Start, b.Start), cmp.Compare(a.RangeId, b.RangeId))
 	})
 	old, parents := m.byID, m.replicas
-	estimates := estimateTrends(parents, descriptors)
+	estimates, inherited := estimateTrends(parents, descriptors), inheritWrites(parents, descriptors)
 	m.replicas, m.byID = make([]*replica, len(descriptors)), make(map[uint64]*replica, len(descriptors))
 	boundaries := [][]byte{{}}
 	for i, d := range descriptors {
@@ -305,7 +310,7 @@ func (m *Monitor) setReplicas(descriptors []*rangepb.RangeDescriptor) {
 		}
 		if r.desc == nil || r.desc.Epoch != d.Epoch {
 			m.endProbe(r)
-			r.split = splitState{}
+			r.split, r.recent = splitState{}, inherited[i]
 			if r.desc != nil || estimates[i] > 0 {
 				r.load = restarted(estimates[i])
 			}

@@ -225,3 +225,23 @@ func TestOverload(t *testing.T) {
 		})
 	}
 }
+
+func TestTheHalfWithTheWritesIsKnownBeforeTheNextTick(t *testing.T) {
+	f := newFixture(t, 1<<20)
+	f.put("z", 100)
+	f.pass(2 * tickInterval)
+	for range 20 {
+		f.put("a", 1000)
+	}
+	f.pass(tickInterval)
+	ticks := f.m.ticks
+	f.Split([]byte("m"), func() { f.m.wake(true) })
+	f.pass(5 * stepPause)
+	if f.m.ticks != ticks {
+		t.Fatal("a tick has passed")
+	}
+	left, right := f.reported[f.ranges[0].RangeId], f.reported[f.ranges[1].RangeId]
+	if left.Epoch != f.ranges[0].Epoch || left.WritesPerSecond != 20 || left.WriteBytesPerSecond < 20_000 || right.WritesPerSecond != 0 {
+		t.Errorf("the halves report %v and %v", left, right)
+	}
+}

@@ -77,6 +77,9 @@ func (m *Monitor) report(periodic bool) {
 		}
 		size, w := uint64(r.size.bytes), &r.load
 		writes, writeBytes := w.rate(w.sum.writes, elapsed), w.rate(w.sum.writeBytes, elapsed)
+		if w.missing == windowTicks {
+			writes, writeBytes = r.recent.rates()
+		}
 		reads, readBytes := w.rate(w.sum.reads, elapsed), w.rate(w.sum.readBytes, elapsed)
 		even := m.ticks < r.split.evenUntil
 		if o := r.reported; o != nil && o.Epoch == r.desc.Epoch && o.Bytes == size && o.Overloaded == r.overloaded && o.Indivisible == r.split.verdict && o.EvenlyLoaded == even &&
