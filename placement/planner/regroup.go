@@ -6,11 +6,15 @@ import (
 	"slices"
 )
 
+// overfill is the part by which a set may exceed its amount, so that a nearly empty range stays beside its neighbours.
+const overfill = 0.001
+
 // regrouped returns a draft on some sets in which as much as possible stays where it is. The rest goes to the nearest set that lacks it.
 func (c *class) regrouped(sets []allotment) *draft {
 	d, lacks, index := c.present.clone(), make([]float64, len(sets)), map[set]int{}
+	spare := make([]float64, len(sets))
 	for i, a := range sets {
-		lacks[i], index[a.set] = a.amount, i
+		lacks[i], spare[i], index[a.set] = a.amount, overfill*a.amount, i
 	}
 	// The segments with the most bytes for their amount stay first.
 	slices.SortStableFunc(d.segments, func(a, b segment) int { return cmp.Compare(c.density(a.index), c.density(b.index)) })
@@ -23,6 +27,8 @@ func (c *class) regrouped(sets []allotment) *draft {
 			lacks[i] = 0
 		case listed && d.segments[at].amount < 2*lacks[i]:
 			lacks[i] -= d.segments[at].amount
+		case listed && d.segments[at].amount <= spare[i]:
+			spare[i] -= d.segments[at].amount
 		default:
 			leaving = append(leaving, at)
 		}

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"testing"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -291,5 +293,24 @@ func TestARestartDuringGrowthWastesNoCopy(t *testing.T) {
 	m.Members[5].Heard = true
 	if m.wantRest(2); m.copied > 6*gib*21/20 {
 		t.Errorf("%d MiB were copied, and 6 GiB are necessary", m.copied/mib)
+	}
+}
+
+func TestANearlyEmptyRangeStaysBesideItsNeighbour(t *testing.T) {
+	m := newStore(t, 6, 4*gib)
+	m.converge()
+	first, last := m.Ranges[0], m.Ranges[1]
+	m.Ranges = nil
+	for i := range 10 {
+		piece := first
+		piece.Desc, piece.Bytes = proto.CloneOf(first.Desc), int64(min(i, 1))*310*mib
+		piece.Desc.RangeId = uint64(1000 + i)
+		m.Ranges = append(m.Ranges, piece)
+	}
+	last.Bytes = 2000 * mib
+	m.Ranges = append(m.Ranges, last)
+	m.wantRest(3)
+	if Distance(m.Ranges[0].Desc, first.Desc) > 0 {
+		t.Errorf("the empty range has moved to %v", m.Ranges[0].Desc)
 	}
 }

@@ -143,8 +143,9 @@ func lagOnce(ctx context.Context, r *harness.Run, c *harness.Cluster, missedMiB 
 	if err != nil {
 		return err
 	}
+	first := slices.IndexFunc(list.Ranges, func(x *adminpb.RangeInfo) bool { return x.Desc.Span().Contains(firstKeys(0)) })
 	var holders []*processes.Member
-	for _, replica := range list.Ranges[0].Desc.Replicas {
+	for _, replica := range list.Ranges[first].Desc.Replicas {
 		holders = append(holders, memberNamed(c, list.Nodes[replica.NodeId]))
 	}
 	rand.Shuffle(len(holders), func(i, j int) { holders[i], holders[j] = holders[j], holders[i] })
