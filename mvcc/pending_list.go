@@ -9,7 +9,7 @@ import (
 )
 
 // pendingList has deletions in the order of revision and sub. It is immutable. A delete over thousands of ranges makes
-// a deletion in each, so they are kept in runs: a change copies one run, and a search skips those that lie elsewhere.
+// a deletion in each, so they are kept in runs: a change copies one run, and the search for a key skips those that lie elsewhere.
 type pendingList []*pendingRun
 
 // maxRunLength makes both levels about equally long for some thousands of deletions.

@@ -28,6 +28,8 @@ type lag struct {
 	written, grown float64
 	// formerBytes is the size that the range had before its splits in that time, or 0. Its log has those splits.
 	formerBytes int64
+	// hurried is set once the current span has had a plan out of turn.
+	hurried bool
 }
 
 func (l *lag) missed() float64 { return max(l.written, l.grown) }
@@ -47,7 +49,8 @@ func (d *Directory) watchLag(x *rangeEntry, nodeID uint64) {
 	if !behind && !d.view.hasAbsentVoter(x.Desc) {
 		f.lag = lag{}
 	}
-	if f.outrunsAVoter() && (f.bytes > planner.PieceBytes || f.buriesSplits()) {
+	if !f.lag.hurried && f.outrunsAVoter() && (f.bytes > planner.PieceBytes || f.buriesSplits()) {
+		f.lag.hurried = true
 		d.scheduler.urgent = true // Each moment adds to what the voter must replay before it reaches the split.
 	}
 	if nodeID == f.leader && !x.active && f.writeBytes > 0 && (f.bytes > planner.PieceBytes || behind) {

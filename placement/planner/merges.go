@@ -59,6 +59,8 @@ func (s *step) keepsApart(i int) separator {
 		return "an operator has placed one of them in the last ten minutes"
 	case s.goals[i] != nil || s.goals[i+1] != nil:
 		return "one of them is to move"
+	case bytes > PieceBytes && (s.repairIsNear(x) || s.repairIsNear(y)):
+		return "a failed member is about to be rebuilt from them"
 	case exceeds(x.MaxBytes) || exceeds(y.MaxBytes):
 		return "together they would be too large for a snapshot to a member that is behind or short of space"
 	case s.MaxBytes > 0 && bytes >= s.MaxBytes/mergeDivisor:

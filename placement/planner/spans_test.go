@@ -189,6 +189,18 @@ func TestARepairFindsItsPiecesCut(t *testing.T) {
 	}
 }
 
+func TestPiecesStayApartWhileANearlyLostMemberStillAnswers(t *testing.T) {
+	m := newStore(t, 9, 12*gib)
+	m.converge()
+	m.Members[0].Unfit, m.Members[0].NearlyLost = true, true
+	m.converge()
+	for _, r := range m.Ranges {
+		if r.Desc.HasVoterOn(m.Members[0].NodeID) && r.Bytes > PieceBytes {
+			t.Fatalf("%v has %d MiB", r.Desc, r.Bytes/mib)
+		}
+	}
+}
+
 func TestARangeIsNotSplitWhileItIsCopied(t *testing.T) {
 	for name, copying := range map[string]*rangepb.Replica{
 		"a move":        {NodeId: 4, ReplicaId: 4, Learner: true, Replaces: 1, Reason: rangepb.MoveReason_MOVE_REASON_REQUESTED},

@@ -73,6 +73,8 @@ func (s *step) splitOf(i int) (Split, Cause) {
 	switch {
 	case goal.needsCut() && mayMove:
 		return goal.firstCut(!s.heat.linkFull), goal.Cause
+	case s.needsPieces(i) && mayMove && goal == nil && s.layout.Steady(&r.Group):
+		return half, Cause{rangepb.MoveReason_MOVE_REASON_BYTES, fmt.Sprintf("one of its nodes has failed for half of repair-after, and a repair copies its %s in pieces of at most %s", sizeText(r.Bytes), sizeText(PieceBytes))}
 	case s.needsPieces(i) && mayMove:
 		return half, Cause{rangepb.MoveReason_MOVE_REASON_BYTES, fmt.Sprintf("it has %s, and is copied in pieces of at most %s", sizeText(r.Bytes), sizeText(PieceBytes))}
 	case s.Paused:
