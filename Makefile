@@ -388,7 +388,7 @@ bench-programs:
 	go build -o bin/benchmarks/ ./tests/bench
 
 .PHONY: bench bench-soak bench-large bench-kube-storm bench-quick bench-release bench-stores bench-neighbour bench-micro
-bench: bench-programs ## measure and publish all figures but the next two; resumes if interrupted (80 minutes; needs root and iproute2)
+bench: bench-programs ## measure and publish all figures but the next two; resumes if interrupted (needs root and iproute2)
 	bin/benchmarks/bench $(BENCHFLAGS)
 
 bench-soak: bench-programs ## measure and publish 30 minutes of the Kubernetes workload on one node with 30 GB
@@ -397,8 +397,8 @@ bench-soak: bench-programs ## measure and publish 30 minutes of the Kubernetes w
 bench-large: bench-programs ## measure and publish a store of 100 million keys (30 to 50 minutes)
 	bin/benchmarks/bench -run hundred-million $(BENCHFLAGS)
 
-bench-kube-storm: build ## measure other writes beside a storm of Kubernetes' events, with and without rules (5 minutes); publishes nothing
-	HAWSER_BINARY=$(CURDIR)/bin/hawser .ci/kube-migration -run '^$$' -bench '^BenchmarkEventStorm$$' -benchtime 6x $(TESTFLAGS)
+bench-kube-storm: build ## measure other writes beside a storm of Kubernetes' events, with and without rules (15 minutes); publishes nothing
+	HAWSER_BINARY=$(CURDIR)/bin/hawser .ci/kube-migration -run '^$$' -bench '^BenchmarkEventStorm$$' -benchtime 20x -timeout 30m $(TESTFLAGS)
 
 bench-quick: bench-programs ## check those three with tiny sizes; writes to bin/bench-quick
 	bin/benchmarks/bench -quick -again -out bin/bench-quick -run all,soak,hundred-million $(BENCHFLAGS)

@@ -23,9 +23,9 @@ import (
 )
 
 var (
-	stormShare = flag.Float64("storm-share", 0.09, "the part of a core that each member of BenchmarkEventStorm has")
-	stormRate  = flag.Int("storm-rate", 300, "the events per second that BenchmarkEventStorm offers")
-	quietRate  = flag.Int("storm-quiet-rate", 20, "the writes per second of each quiet writer of BenchmarkEventStorm")
+	stormShare = flag.Float64("storm-share", 0.15, "the part of a core that each member of BenchmarkEventStorm has")
+	stormRate  = flag.Int("storm-rate", 400, "the events per second that BenchmarkEventStorm offers")
+	quietRate  = flag.Int("storm-quiet-rate", 12, "the writes per second of each quiet writer of BenchmarkEventStorm")
 )
 
 const (
