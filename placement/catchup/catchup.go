@@ -2,6 +2,7 @@
 package catchup
 
 import (
+	"cmp"
 	"slices"
 	"sync"
 
@@ -242,13 +243,14 @@ func (u *Tracker) descriptor(rangeID uint64) *rangepb.RangeDescriptor {
 	return nil
 }
 
-// awaitsReplica reports whether a range is below its target and lacks what this node could add: a
+// awaitsReplica reports whether a range is below the target of its rule and lacks what this node could add: a
 // vote, or a copy if the node is a learner.
 func (u *Tracker) awaitsReplica(d *rangepb.RangeDescriptor) bool {
 	members := u.local.Members()
-	self, target := members.Get(u.nodeID), int(members.GetHeader().GetReplicas())
+	self, rule := members.Get(u.nodeID), members.Rules().For(d.Start)
+	target := int(cmp.Or(rule.GetReplicas(), members.GetHeader().GetReplicas()))
 	switch {
-	case self == nil || self.Draining || self.Role.Leaving():
+	case self == nil || self.Draining || self.Role.Leaving() || !rule.Admits(self):
 		return false
 	case self.Role.IsLearner():
 		return d.ReplicaOn(u.nodeID) == nil && len(d.Replicas) < target

@@ -269,3 +269,25 @@ func TestNodeStuckInTheMetaGroupNamesTheRangesThatChangeLater(t *testing.T) {
 	l.pass(100)
 	l.want("with a stalled disk", true, 2)
 }
+
+func TestANewNodeWaitsOnlyForReplicasThatARuleGivesIt(t *testing.T) {
+	for name, c := range map[string]struct {
+		rule   *placementpb.Rule
+		behind bool
+	}{
+		"the cluster's replicas": {&placementpb.Rule{}, true},
+		"fewer replicas":         {&placementpb.Rule{Replicas: 2}, false},
+		"other nodes":            {&placementpb.Rule{Require: []*placementpb.Label{{Key: "pool", Value: "events"}}}, false},
+	} {
+		l := newLaggard(t, true)
+		c.rule.Name, c.rule.Prefix = "events", []byte("e")
+		l.list.Header.Settings = &placementpb.Settings{Rules: new(placementpb.Rules).With(c.rule)}
+		d := rangeOn(1, 2, 3)
+		d.Start, d.End = []byte("e"), []byte("f")
+		l.subscribe(10, d)
+		l.pass(1)
+		if behind := l.State().Behind; behind != c.behind {
+			t.Errorf("%s: behind is %v", name, behind)
+		}
+	}
+}
