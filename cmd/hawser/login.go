@@ -31,13 +31,18 @@ func (c *connection) readAccount(ctx context.Context) (_ *account, err error) {
 		return &account{token: c.token}, nil
 	case c.password != "" && (!hasPassword || c.flags.Changed("password") || !c.flags.Changed("user")):
 		name, password = c.user, c.password
-	case !hasPassword && !c.flags.Changed("password"):
+	case c.asksForPassword():
 		password, err = c.askPassword(ctx)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("reading the password: %w", err)
 	}
 	return &account{name: name, password: password}, nil
+}
+
+// asksForPassword reports whether the flags name a user, but no password.
+func (c *connection) asksForPassword() bool {
+	return c.token == "" && c.user != "" && c.password == "" && !strings.Contains(c.user, ":") && !c.flags.Changed("password")
 }
 
 // maxPasswordBytes ends the read of an input that has no line break.

@@ -198,6 +198,7 @@ does not list has no effect and logs a warning.`,
 	add("inspect", "Inspect and manage it", clusterCommand, nodeCommand, topCommand, usageCommand)
 	add("place", "Place data", ruleCommand, rangeCommand, rebalanceCommand, jobCommand)
 	add("protect", "Back up and undo", backupCommand, snapshotCommand, changesCommand, historyCommand, undoCommand)
+	add("load", "Import and export keys", importCommand, exportCommand)
 	add("share", "Share a cluster", tenantCommand, quotaCommand, limitCommand, userCommand)
 	add("move", "Migrate, recover and upgrade", followCommand, recoverCommand, upgradeCommand)
 	add("other", "Other commands", proxyCommand, statefulSetCommand, debugCommand, versionCommand)

@@ -2,9 +2,7 @@ package main
 
 import (
 	"context"
-	"errors"
 	"os"
-	"path/filepath"
 
 	"github.com/spf13/cobra"
 
@@ -45,29 +43,14 @@ func snapshotSaveCommand(a *app) *cobra.Command {
 
 // saveSnapshot replaces the file at path only with a snapshot that is verified and durable.
 func saveSnapshot(ctx context.Context, cluster online.Cluster, path string) error {
-	dir, err := os.Open(filepath.Dir(path))
-	if err != nil {
-		return err
-	}
-	defer dir.Close()
-	part, err := os.CreateTemp(dir.Name(), filepath.Base(path)+".part")
-	if err != nil {
-		return err
-	}
-	defer os.Remove(part.Name()) // It fails after the rename.
-	defer part.Close()
-	if _, err := cluster.DownloadSnapshot(ctx, part); err != nil {
-		return err
-	}
-	snapshot, err := etcdfile.ReadOptions{SkipVersionCheck: true}.ReadFile(part)
-	if err != nil {
-		return err
-	}
-	if err := errors.Join(snapshot.VerifyChecksum(func(int) error { return ctx.Err() }), part.Sync()); err != nil {
-		return err
-	}
-	if err := os.Rename(part.Name(), path); err != nil {
-		return err
-	}
-	return dir.Sync()
+	return replaceFile(path, func(part *os.File) error {
+		if _, err := cluster.DownloadSnapshot(ctx, part); err != nil {
+			return err
+		}
+		snapshot, err := etcdfile.ReadOptions{SkipVersionCheck: true}.ReadFile(part)
+		if err != nil {
+			return err
+		}
+		return snapshot.VerifyChecksum(func(int) error { return ctx.Err() })
+	})
 }
