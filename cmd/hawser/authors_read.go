@@ -40,6 +40,7 @@ type record struct {
 	Keys                                      []struct {
 		Op, Key  string
 		RangeEnd string `json:"range_end"`
+		LastKey  string `json:"last_key"`
 		Deleted  int64
 	}
 	KeysOmitted int `json:"keys_omitted"`

@@ -38,6 +38,10 @@ func text(key string) []byte {
 
 func put(key string) string { return fmt.Sprintf(`"keys":[{"op":"put","key":%s}]`, text(key)) }
 
+func batch(first, last string) string {
+	return fmt.Sprintf(`"keys":[{"op":"put","key":%s,"last_key":%s,"count":17}]`, text(first), text(last))
+}
+
 func del(key, end string, deleted int) string {
 	return fmt.Sprintf(`"keys":[{"op":"delete","key":%s,"range_end":%s,"deleted":%d}]`, text(key), text(end), deleted)
 }
@@ -75,6 +79,10 @@ func TestOnlyAProvenRecordNamesTheAuthor(t *testing.T) {
 		"another long key":              {putOf(long + "a"), line("ann", 0, put(long+"b")), ""},
 		"a long prefix":                 {deleteOf(long + "/a"), line("ann", 0, del(long+"/", long+"0", 1)), "ann"},
 		"past a long prefix":            {deleteOf("\xff"), line("ann", 0, del(long+"/", long+"0", 1)), ""},
+		"a batch":                       {putOf("k"), line("ann", 0, ours, batch("a", "k")), "ann"},
+		"past a batch":                  {putOf("k\x00"), line("ann", 0, ours, batch("a", "k")), ""},
+		"a batch for a delete":          {deleteOf("b"), line("ann", 0, ours, batch("a", "k")), ""},
+		"a batch of long keys":          {putOf(long + "b"), line("ann", 0, ours, batch(long+"a", long+"c")), "ann"},
 		"omitted writes":                {putOf("k"), line("ann", 0, put("a"), omitted), "ann"},
 		"omitted reads":                 {putOf("k"), line("ann", 0, `"keys":[{"op":"put","key":"a"},{"op":"get","key":"k"}]`, omitted), ""},
 		"only omitted writes":           {putOf("k"), line("ann", 0, ours, del("a", "", 0), omitted), "ann"},

@@ -16,10 +16,11 @@ type writes struct {
 	otherPuts, otherDeletes bool
 }
 
-// keyRange is that of a delete. If the log has cut a bound, the range is the widest that is possible.
+// keyRange is that of a delete, or of a batch of puts. If the log has cut a bound, the range is the widest that is possible.
 type keyRange struct {
 	start, end string
 	endIsCut   bool
+	deleted    bool
 }
 
 func fingerprint(keyText string, deleted bool) uint32 {
@@ -40,12 +41,19 @@ func writesOf(r *record) (w writes, listed bool) {
 		case k.Op != "put" && k.Op != "delete":
 			omitted = false
 		case k.Op == "delete" && k.Deleted == 0:
+		case k.LastKey != "":
+			start, _ := audit.ParseText(k.Key)
+			end, cut := audit.ParseText(k.LastKey)
+			if !cut {
+				end += "\x00"
+			}
+			ranges = append(ranges, keyRange{start: start, end: end, endIsCut: cut})
 		case k.RangeEnd == "":
 			w.keys = append(w.keys, fingerprint(k.Key, k.Op == "delete"))
 		default:
 			start, _ := audit.ParseText(k.Key)
 			end, cut := audit.ParseText(k.RangeEnd)
-			ranges = append(ranges, keyRange{start, end, cut})
+			ranges = append(ranges, keyRange{start: start, end: end, endIsCut: cut, deleted: true})
 		}
 	}
 	if ranges != nil {
@@ -59,7 +67,7 @@ func (w *writes) include(key []byte, deleted bool) bool {
 	switch {
 	case deleted && w.otherDeletes, !deleted && w.otherPuts:
 		return true
-	case deleted && w.ranges != nil && slices.ContainsFunc(*w.ranges, func(r keyRange) bool { return r.contains(key) }):
+	case w.ranges != nil && slices.ContainsFunc(*w.ranges, func(r keyRange) bool { return r.deleted == deleted && r.contains(key) }):
 		return true
 	}
 	return slices.Contains(w.keys, fingerprint(audit.KeyText(key), deleted))

@@ -36,6 +36,7 @@ type record struct {
 	KeysOmitted int            `json:"keys_omitted,omitempty"`
 	// keyBytes is the size of Keys in the line.
 	keyBytes int
+	run      run
 
 	Succeeded *bool  `json:"succeeded,omitempty"`
 	Lease     string `json:"lease,omitempty"`
@@ -60,7 +61,10 @@ type access struct {
 	Op       string `json:"op"`
 	Key      string `json:"key"`
 	RangeEnd string `json:"range_end,omitempty"`
-	Lease    string `json:"lease,omitempty"`
+	// LastKey and Count make it a batch: so many keys from Key to LastKey, both included.
+	LastKey string `json:"last_key,omitempty"`
+	Count   int    `json:"count,omitempty"`
+	Lease   string `json:"lease,omitempty"`
 	// Revision is the one that a get or a watch asks for.
 	Revision int64  `json:"revision,omitempty"`
 	Deleted  *int64 `json:"deleted,omitempty"`
@@ -69,7 +73,7 @@ type access struct {
 const (
 	// maxKeysBytes bounds the keys of a line, and with the other bounds keeps it under 64 KiB.
 	maxKeysBytes = 48 << 10
-	// accessBytes is the most that an access takes beside its key and range end.
+	// accessBytes is the most that an access takes beside its keys.
 	accessBytes = 80
 )
 
@@ -119,6 +123,7 @@ func (r *record) describe(req, resp any) {
 		r.Request = arguments(q)
 		r.effects(req, resp)
 	}
+	r.endRun()
 }
 
 // effects adds what the arguments of a call do not show: the keys that locks and elections
@@ -218,14 +223,56 @@ func (r *record) branch(ops []*pb.RequestOp, results []*pb.ResponseOp, writes bo
 	}
 }
 
-// add lists an access. From the first that does not fit the line, it only counts them.
+// maxListedRun is the most keys of a run that are listed one by one.
+const maxListedRun = 16
+
+// run is consecutive puts, or comparisons, of single keys that ascend.
+type run struct {
+	// access has no keys, and is the same for all of them.
+	access access
+	count  int
+	// first has up to maxListedRun keys.
+	first [][]byte
+	last  []byte
+}
+
+// add notes an access. One that may begin a batch is listed only when its run ends.
 func (r *record) add(a access, key, rangeEnd []byte) {
+	batches := (a.Op == "put" || a.Op == "compare") && len(rangeEnd) == 0
+	if !batches || a != r.run.access || bytes.Compare(key, r.run.last) <= 0 {
+		r.endRun()
+	}
+	if !batches {
+		r.list(a, key, rangeEnd)
+		return
+	}
+	r.run.access, r.run.last = a, key
+	if r.run.count++; r.run.count <= maxListedRun {
+		r.run.first = append(r.run.first, key)
+	}
+}
+
+// endRun lists the keys of a short run, and a long one as a batch.
+func (r *record) endRun() {
+	ended := r.run
+	r.run = run{first: ended.first[:0]}
+	if ended.count > maxListedRun {
+		ended.access.LastKey, ended.access.Count = KeyText(ended.last), ended.count
+		ended.first = ended.first[:1]
+	}
+	for _, key := range ended.first {
+		r.list(ended.access, key, nil)
+	}
+}
+
+// list adds an access to the line. From the first that does not fit, it only counts their operations.
+func (r *record) list(a access, key, rangeEnd []byte) {
 	if r.KeysOmitted == 0 {
 		a.Key, a.RangeEnd = KeyText(key), KeyText(rangeEnd)
-		if r.keyBytes += accessBytes + jsonBytes(a.Key) + jsonBytes(a.RangeEnd); r.keyBytes <= maxKeysBytes {
+		if r.keyBytes += accessBytes + jsonBytes(a.Key) + jsonBytes(a.RangeEnd) + jsonBytes(a.LastKey); r.keyBytes <= maxKeysBytes {
 			r.Keys = append(r.Keys, a)
 			return
 		}
 	}
-	r.KeysOmitted++
+	r.KeysOmitted += max(a.Count, 1)
 }

@@ -207,6 +207,39 @@ func TestAHugeTransactionCountsWhatItOmits(t *testing.T) {
 	}
 }
 
+func TestAscendingPutsAreOneBatch(t *testing.T) {
+	puts := func(from, to int) (ops []*pb.RequestOp) {
+		for i := from; i < to; i++ {
+			ops = append(ops, put(fmt.Sprintf("k%04d", i)))
+		}
+		return ops
+	}
+	entries := func(req *pb.TxnRequest) []access {
+		return parse(t, []byte(lineOf(t, false, Caller{}, pb.KV_Txn_FullMethodName, req, nil, nil)))[0].Keys
+	}
+	groups := &pb.TxnRequest{}
+	for group := range slices.Chunk(puts(0, 4096), 64) {
+		nested := &pb.TxnRequest{Success: group}
+		for _, op := range group {
+			nested.Compare = append(nested.Compare, &pb.Compare{Key: op.GetRequestPut().Key})
+		}
+		groups.Success = append(groups.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestTxn{RequestTxn: nested}})
+	}
+	if got, want := entries(groups), []access{{Op: "put", Key: "k0000", LastKey: "k4095", Count: 4096}, {Op: "compare", Key: "k0000", LastKey: "k4095", Count: 4096}}; !slices.Equal(got, want) {
+		t.Errorf("got %v", got)
+	}
+	// A key out of order and a lease each end a run.
+	mixed := slices.Concat(puts(100, 117), puts(0, 17))
+	mixed[len(mixed)-1].GetRequestPut().Lease = 10
+	want := []access{{Op: "put", Key: "k0100", LastKey: "k0116", Count: 17}}
+	for _, op := range mixed[17:] {
+		want = append(want, access{Op: "put", Key: string(op.GetRequestPut().Key), Lease: id(op.GetRequestPut().Lease)})
+	}
+	if got := entries(&pb.TxnRequest{Success: mixed}); !slices.Equal(got, want) {
+		t.Errorf("got %v", got)
+	}
+}
+
 func TestKeyTextIsPrintableAndUnambiguous(t *testing.T) {
 	pieces := []string{`\`, `"`, `\x00`, "\x00", "\n", "\x7f", "\u009b", "\u202e", "\ufffd", "\xff", "\xc3", "é", "/", "a"}
 	random := rand.New(rand.NewPCG(1, 2))
