@@ -1,8 +1,11 @@
 package proxy
 
 import (
+	"io"
+	"net"
 	"net/http"
 	"testing"
+	"time"
 
 	"golang.org/x/net/http2"
 
@@ -53,5 +56,43 @@ func TestAStopAnswersTheRequestsThatCrossItsGoAway(t *testing.T) {
 				t.Error(err)
 			}
 		})
+	}
+}
+
+// stoppingConn begins a stop within the server's first write, which returns once the stop has reached the connection.
+type stoppingConn struct {
+	net.Conn
+	stop    func()
+	reached chan struct{}
+}
+
+func (c *stoppingConn) Write(p []byte) (int, error) {
+	c.stop()
+	<-c.reached
+	return len(p), nil
+}
+
+func (c *stoppingConn) Close() error {
+	close(c.reached)
+	return c.Conn.Close()
+}
+
+func (c *stoppingConn) SetWriteDeadline(time.Time) error {
+	close(c.reached)
+	return nil
+}
+
+// The client may read the greeting, and send a request, before the server's write returns.
+func TestAStopDuringTheGreetingKeepsTheConnection(t *testing.T) {
+	s, _ := startServer(t, newBackend(t, router.Config{}))
+	client, server := net.Pipe()
+	defer client.Close()
+	go func() {
+		_, _ = io.WriteString(client, http2.ClientPreface)
+		_ = http2.NewFramer(client, nil).WriteSettings(grpcC...)
+	}()
+	_, kind, err := s.sniff(&stoppingConn{Conn: server, stop: s.beginDrain, reached: make(chan struct{})})
+	if err != nil || kind != sharedHTTP2 {
+		t.Errorf("protocol %d, error %v", kind, err)
 	}
 }

@@ -106,8 +106,8 @@ func (s *Server) sniffHTTP2(c *sniffedConn, unread *bytes.Buffer) ([]http2.Setti
 		_ = http2.NewFramer(&greeting, nil).WriteSettings(
 			http2.Setting{ID: http2.SettingMaxConcurrentStreams, Val: s.cfg.MaxConcurrentStreams},
 			http2.Setting{ID: http2.SettingMaxHeaderListSize, Val: maxHeaderBytes})
+		c.greeted.Store(true) // first, because the client may act on the greeting before Write returns
 		_, _ = c.Conn.Write(append(greeting.Bytes(), settingsAck...))
-		c.greeted.Store(true)
 	})
 	defer when(s.cfg.Ready, greet)() // not earlier, for the reason of handshakeWhenReady
 	for pings := 0; pings <= idlePings; {
