@@ -124,7 +124,7 @@ func (f rangeFigures) at(now planner.Millis) rangeFigures {
 	if current > calmLoad || f.splitByLoad && current+reads > calmHalfLoad {
 		f.busyAt = now
 	}
-	f.lag.written += float64(f.writeBytes) * float64(now-f.asOf) / float64(planner.Second)
+	f.lag.addWrites(float64(f.writeBytes) * float64(now-f.asOf) / float64(planner.Second))
 	f.asOf = now
 	return f
 }
@@ -134,7 +134,7 @@ func (f rangeFigures) part(share float64, now planner.Millis) rangeFigures {
 	f = f.at(now)
 	return rangeFigures{
 		bytes: int64(share * float64(f.bytes)), sized: f.sized, writes: float32(share) * f.writes, writeBytes: float32(share) * f.writeBytes,
-		load: share * f.load, readLoad: share * f.readLoad, lag: lag{behindUntil: f.lag.behindUntil, written: f.lag.written, grown: f.lag.grown}, leader: f.leader, busyAt: now, asOf: now, changedAt: now,
+		load: share * f.load, readLoad: share * f.readLoad, lag: f.lag.part(share), leader: f.leader, busyAt: now, asOf: now, changedAt: now,
 	}
 }
 

@@ -26,6 +26,8 @@ type lag struct {
 	// written and grown estimate the bytes written since no voter was behind or down, also before a split. The first sums
 	// rates, which follow a burst slowly. The second is the growth of the range, which a compaction can hide.
 	written, grown float64
+	// ownWritten is the part of written that went to the keys of the current span.
+	ownWritten float64
 	// formerBytes is the size that the range had before its splits in that time, or 0. Its log has those splits.
 	formerBytes int64
 	// hurried is set once the current span has had a plan out of turn.
@@ -33,6 +35,17 @@ type lag struct {
 }
 
 func (l *lag) missed() float64 { return max(l.written, l.grown) }
+
+// addWrites counts bytes that were written to the current span.
+func (l *lag) addWrites(bytes float64) {
+	l.written += bytes
+	l.ownWritten += bytes
+}
+
+// part returns the lag of a side of a split that has a share of the range.
+func (l *lag) part(share float64) lag {
+	return lag{behindUntil: l.behindUntil, written: l.written, grown: l.grown, ownWritten: share * l.ownWritten}
+}
 
 func (l *lag) isBehind(now planner.Millis) bool { return now < l.behindUntil }
 
@@ -80,4 +93,10 @@ func (f *rangeFigures) buriesSplits() bool {
 // snapshotIsNear reports whether a voter has missed so much that the log may soon be dropped.
 func (f *rangeFigures) snapshotIsNear() bool {
 	return missedShare*f.lag.missed() > float64(min(f.bytes, mostReplayed))
+}
+
+// isOutgrown reports whether a voter has missed more than a short copy, and half of this range, which is all that its log keeps.
+// So the copies for an absence are at most twice its writes.
+func (f *rangeFigures) isOutgrown() bool {
+	return f.lag.missed() > planner.PieceBytes && 2*f.lag.ownWritten > float64(max(f.bytes, toleratedLag))
 }

@@ -29,7 +29,7 @@ func (f *rangeFigures) refused(now planner.Millis) bool {
 	return now < f.refusedUntil && f.mostBytes > f.refusedAbove
 }
 
-// limitSizes returns a function that sets MaxBytes and BuriesSplits of a range, from its current figures.
+// limitSizes returns a function that sets MaxBytes, BuriesSplits and Outgrown of a range, from its current figures.
 func (s *snapshot) limitSizes() func(*planner.Range, rangeFigures) {
 	// takes has the size of range whose snapshots each member that stays can take, and tightest the least of them.
 	takes, tightest, down := map[uint64]int64{}, int64(math.MaxInt64), map[uint64]bool{}
@@ -61,6 +61,7 @@ func (s *snapshot) limitSizes() func(*planner.Range, rangeFigures) {
 		case lags && (f.outrunsAVoter() || f.snapshotIsNear()):
 			r.MaxBytes = min(limit, planner.PieceBytes)
 			r.BuriesSplits = f.buriesSplits()
+			r.Outgrown = f.isOutgrown()
 		case !absent: // An absent member replays the log, whatever its space.
 			r.MaxBytes = limit
 		}

@@ -74,6 +74,8 @@ type Range struct {
 	// BuriesSplits: it is being written, and its log has splits that a lagging voter needs. Once that log is
 	// dropped, the voter needs snapshots of all the ranges that were split off.
 	BuriesSplits bool
+	// Outgrown: a voter has missed so much of it that it needs a whole new copy.
+	Outgrown bool
 	// Refused: a member has refused its snapshot as too large, so it is split, even during a copy.
 	Refused bool
 	// LoadAtMove is what Load was when a plan last moved it, if a link was full then, or else 0.
@@ -215,6 +217,7 @@ func (s *step) plan() []Action {
 		s.draftGoals()
 	}
 	s.split()
+	s.replaceOutgrown()
 	s.pursueGoals()
 	s.merge()
 	return append(s.changedGoals(), s.actions...)

@@ -1,6 +1,7 @@
 package planner
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -98,4 +99,37 @@ func (s *step) abandonMoves() {
 			s.actions = append(s.actions, Action{Kind: KindAbandon, Range: i})
 		}
 	}
+}
+
+// replaceOutgrown gives a live member the pieces that an absent voter would have to copy anyway. A quorum that
+// comes to need that voter then does not wait for them.
+func (s *step) replaceOutgrown() {
+	if s.Paused || s.repairing {
+		return
+	}
+	for i := range s.Ranges {
+		r := &s.Ranges[i]
+		if !r.Outgrown || r.Merging || s.isPinned(i) || !s.layout.Steady(&r.Group) || !s.layout.MayHaveQuorum(&r.Group) {
+			continue
+		}
+		_, split := s.splitOf(i)
+		absent := s.layout.absentHolder(r.Desc)
+		if absent == nil || split.Reason != 0 && !r.Uncuttable {
+			continue
+		}
+		if to := s.layout.Destination(&r.Group, absent.NodeID); to != nil && s.canReceive(to) {
+			detail := fmt.Sprintf("%s is down, and has missed most of its %s", absent.name(), sizeText(r.Bytes))
+			s.move(i, absent, to, Cause{rangepb.MoveReason_MOVE_REASON_BYTES, detail})
+		}
+	}
+}
+
+// absentHolder returns a member that is down and has a replica of a steady range, or nil.
+func (l Layout) absentHolder(d *rangepb.RangeDescriptor) *Member {
+	for _, r := range d.Replicas {
+		if m := l.member(r.NodeId); m.Down {
+			return m
+		}
+	}
+	return nil
 }

@@ -73,6 +73,31 @@ func TestALargeRangeIsSplitOnceAVoterHasMissedMoreThanAShortReplay(t *testing.T)
 	}
 }
 
+func TestAPieceThatAnAbsentVoterHasMostlyMissedMovesToALiveMember(t *testing.T) {
+	const mib = 1 << 20
+	for name, c := range map[string]struct {
+		down, lags bool
+		bytes      uint64
+		writeBytes float32
+		moves      bool
+	}{
+		"all keep up":       {bytes: 200 * mib, writeBytes: 20 * mib},
+		"a short copy":      {down: true, bytes: 200 * mib, writeBytes: 5 * mib},
+		"much missed":       {down: true, bytes: 200 * mib, writeBytes: 20 * mib, moves: true},
+		"it is cut before":  {down: true, bytes: 4096 * mib, writeBytes: 20 * mib},
+		"a voter only lags": {lags: true, bytes: 200 * mib, writeBytes: 50 * mib},
+	} {
+		m := newElasticModel(t, 1, 4, 3, 1)
+		m.set(3, &placementpb.Settings{})
+		m.down[3] = c.down
+		m.reportStores(c.bytes)
+		m.reportWrites(300, c.lags, c.bytes, c.writeBytes)
+		if moved := m.replicasOn(3) == 0; moved != c.moves {
+			t.Errorf("%s: the range is %v", name, m.ranges[1])
+		}
+	}
+}
+
 func TestABurstThatAVoterMissesShowsInTheSizeBeforeTheRate(t *testing.T) {
 	m := newElasticModel(t, 1, 3, 3, 1)
 	m.down[3] = true
