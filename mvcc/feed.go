@@ -77,8 +77,11 @@ type PendingSpan struct {
 
 // PendingIn returns the deletions of keys of [start, end), end empty for the end of the
 // keyspace, that are pending, in the order of their revisions.
-func (s *Store) PendingIn(start, end []byte) []PendingSpan {
-	return s.pending.all().spans(func(p *pendingDeletion) bool { return p.touches(start, end) })
+func (s *Store) PendingIn(start, end []byte) (spans []PendingSpan) {
+	for p := range s.pending.all().touching(start, end) {
+		spans = append(spans, PendingSpan{p.start, p.end, p.rev})
+	}
+	return spans
 }
 
 // spans returns the chosen deletions.

@@ -67,6 +67,26 @@ func (l pendingList) each() iter.Seq[*pendingDeletion] {
 	}
 }
 
+// touching yields the deletions that have keys of [start, end), end empty for the end of the keyspace.
+func (l pendingList) touching(start, end []byte) iter.Seq[*pendingDeletion] {
+	return func(yield func(*pendingDeletion) bool) {
+		if len(l) == 0 {
+			return
+		}
+		lower, upper := VersionSpan(start, end)
+		for _, r := range l {
+			if len(end) > 0 && bytes.Compare(upper, r.lower) < 0 || bytes.Compare(r.upper, lower) < 0 {
+				continue
+			}
+			for i := range r.deletions {
+				if p := &r.deletions[i]; p.touches(start, end) && !yield(p) {
+					return
+				}
+			}
+		}
+	}
+}
+
 // find returns the run that has a deletion or would get it, and its place there. The list must not be empty.
 func (l pendingList) find(d *pendingDeletion) (run, at int, found bool) {
 	run = sort.Search(len(l)-1, func(i int) bool { return comparePending(&l[i+1].deletions[0], d) > 0 })
@@ -167,8 +187,8 @@ func (l pendingList) killsKey(key []byte, rev, readRev int64) bool {
 // from returns the revision of the oldest deletion above after of keys in
 // [start, end), end empty for the end of the keyspace, latestRevision if there is none.
 func (l pendingList) from(start, end []byte, after int64) int64 {
-	for p := range l.each() {
-		if p.rev > after && p.touches(start, end) {
+	for p := range l.touching(start, end) {
+		if p.rev > after {
 			return p.rev
 		}
 	}

@@ -1,6 +1,7 @@
 package mvcc
 
 import (
+	"bytes"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -32,6 +33,14 @@ func TestPendingListEqualsASortedSlice(t *testing.T) {
 		}
 		if !slices.EqualFunc(slices.Collect(list.each()), plain, same) || list.stats().Spans != len(plain) {
 			t.Fatalf("step %d: the list differs from its %d deletions", step, len(plain))
+		}
+		start, end := fmt.Appendf(nil, "%05d", rng.IntN(1600)), fmt.Appendf(nil, "%05d", rng.IntN(1600))
+		if bytes.Compare(start, end) >= 0 {
+			end = end[:0]
+		}
+		touched := slices.DeleteFunc(slices.Clone(plain), func(p pendingDeletion) bool { return !p.touches(start, end) })
+		if !slices.EqualFunc(slices.Collect(list.touching(start, end)), touched, same) {
+			t.Fatalf("step %d: other deletions than these %d touch [%s, %s)", step, len(touched), start, end)
 		}
 		prefix, written, read := appendVersionPrefix(nil, fmt.Appendf(nil, "%05d", rng.IntN(1600))), rng.Int64N(4), rng.Int64N(6)
 		var want int64
