@@ -15,6 +15,10 @@ const (
 	orderedAttempts = 8
 )
 
+// latchesAtOnce bounds the unanswered latch requests of a transaction. Each may wake a range, and
+// thousands of elections at once would time out in each other's queues.
+const latchesAtOnce = 256
+
 // contention is what a write remembers of its transactions, to choose how the next one latches.
 type contention struct {
 	// attempts counts them, and age is the newest revision that this node had answered at the first, plus one.
@@ -76,7 +80,7 @@ func (x *transaction) requester(holds bool) *placementpb.TxnID {
 	return &placementpb.TxnID{NodeId: id.GetNodeId(), Session: id.GetSession(), Number: id.GetNumber(), System: x.origin.expiry, Holds: holds}
 }
 
-// latch requests the latches of parts[from:to] together, and waits until all are held or one is refused.
+// latch requests the latches of parts[from:to], up to latchesAtOnce at a time, and waits until all are held or one is refused.
 // After a refusal the owner must not ask the other ranges again: an unlatch that is still in flight could
 // release the new latch.
 func (x *transaction) latch(from, to int, owner *placementpb.TxnID) error {
@@ -84,11 +88,13 @@ func (x *transaction) latch(from, to int, owner *placementpb.TxnID) error {
 		return err
 	}
 	x.hold()
-	x.unanswered.Store(int32(to - from))
-	for i := from; i < to; i++ {
-		x.request(i, owner)
-	}
-	for range to - from {
+	x.unanswered.Store(1)
+	defer x.endHoldPart()
+	next := from
+	for answered := from; answered < to; answered++ {
+		for ; next < min(answered+latchesAtOnce, to); next++ {
+			x.request(next, owner)
+		}
 		a, err := x.answers.next()
 		if err != nil {
 			return err
@@ -104,15 +110,21 @@ func (x *transaction) latch(from, to int, owner *placementpb.TxnID) error {
 	return nil
 }
 
+// endHoldPart lets the write go once latch has returned, and all its requests are answered.
+func (x *transaction) endHoldPart() {
+	if x.unanswered.Add(-1) == 0 {
+		x.letGo()
+	}
+}
+
 // request asks for the latch of a participant. If its range is or turns out to be unavailable, the
 // attempt ends, and so releases its other latches.
 func (x *transaction) request(index int, owner *placementpb.TxnID) {
 	r, p, spans := x.r, &x.pieces[index], x.spans
 	x.latches[index] = latchRequested
+	x.unanswered.Add(1)
 	answered := func(a rangepb.LatchAnswer) {
-		if x.unanswered.Add(-1) == 0 {
-			x.letGo()
-		}
+		x.endHoldPart()
 		x.takeTurnAfter(a.Err, spans)
 		if !x.answers.put(latchAnswer{index, a}) && a.Err == nil { // The attempt is over.
 			r.cfg.Ranges.Unlatch(p.RangeID, x.owner)

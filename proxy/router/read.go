@@ -16,6 +16,10 @@ import (
 // nudgeAfter is how long a read waits for a range before it nudges it, and again.
 const nudgeAfter = 300 * time.Millisecond
 
+// nudgesAtOnce bounds the ranges that a read nudges and watches for an outage at a time. Each costs calls to other
+// nodes, and thousands would keep those from the work that the read waits for.
+const nudgesAtOnce = 128
+
 // Point is where a read stands: R and the compacted revision as the sequencer (S) says them (or
 // the node's newest satisfied cut), and the revision that is read.
 type Point struct {
@@ -216,8 +220,8 @@ type resolution struct {
 	one [1]atomic.Bool
 }
 
-// awaitResolved waits until the range of each piece has resolved what the piece names. It nudges those
-// that take too long, and gives up if one is unavailable.
+// awaitResolved waits until the range of each piece has resolved what the piece names. It nudges the first of
+// those that take too long, and gives up if one of them is unavailable.
 func (o *read) awaitResolved(pieces []rangepb.Piece) error {
 	r := o.r
 	if e := r.outages.ofRead(pieces, o.spans); e != nil {
@@ -230,7 +234,7 @@ func (o *read) awaitResolved(pieces []rangepb.Piece) error {
 	w := r.startResolution(o.t, pieces)
 	for overdue := false; !w.end.ready(); overdue = true {
 		var slow []rangepb.Piece
-		for i := range pieces {
+		for i := 0; i < len(pieces) && len(slow) < nudgesAtOnce; i++ {
 			if !w.resolved[i].Load() {
 				slow = append(slow, pieces[i])
 			}

@@ -32,7 +32,7 @@ type transaction struct {
 	pieces  []rangepb.Piece
 	latches []latchState
 	answers inbox[latchAnswer]
-	// unanswered counts the latch requests for which the write is held.
+	// unanswered counts the latch requests for which the write is held, and one more while others may follow.
 	unanswered atomic.Int32
 	// unavailable is set when a range whose latch it waits for has an outage.
 	unavailable atomic.Bool

@@ -101,6 +101,7 @@ type Group struct {
 	heldBack bool
 	offered  bool // A stall has begun a transfer of leadership, which may have ended since.
 	slack    slack
+	crowding crowding
 	marks    commitMarks
 	resent   resendCache
 	// durableCommit is the highest commit index in a HardState row that is known to
@@ -315,7 +316,9 @@ func (g *Group) Tick() (err error) {
 		return nil
 	}
 	defer g.guard(&err)
-	g.tickLeader()
+	if !g.skipsBeat() {
+		g.tickLeader()
+	}
 	g.leaderTicked()
 	g.marks.tick(g.committed, g.election.ticks)
 	g.dirty = g.dirty || g.rn.HasReady()

@@ -29,6 +29,7 @@ func (Idle) Stop(_, _ uint64) bool                   { return true }
 func (Idle) Merged(_, _ uint64)                      {}
 func (Idle) Progress(uint64, int64)                  {}
 func (Idle) ExpectEntry(int)                         {}
+func (Idle) Crowded(uint64) bool                     { return false }
 func (Idle) SlackTicks() int                         { return 0 }
 func (Idle) Send(uint64, []*raftpb.Message)          {}
 func (Idle) Flush()                                  {}

@@ -216,7 +216,8 @@ func (r *Replica) Flush(b *pebble.Batch, round Round) {
 	}
 	r.read.leader.Store(r.group.Leader())
 	r.read.ledIn.Store(r.leader.term)
-	round.Doze(r.leader.dozeTicks())
+	r.group.SetCrowded(r.cfg.Worker.Crowded(r.rangeID))
+	round.Doze(max(r.leader.dozeTicks(), r.group.QuietTicks()))
 }
 
 // advance gives raft its turn.

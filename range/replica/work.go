@@ -11,6 +11,8 @@ type Worker interface {
 	ExpectEntry(bytes int)
 	// SlackTicks is that of raftgroup.Config.
 	SlackTicks() int
+	// Crowded reports whether a group's worker has too many others for a heartbeat of each in every tick.
+	Crowded(group uint64) bool
 }
 
 const (

@@ -107,4 +107,6 @@ func TestRequestsWithoutEffectsAreEvaluatedInTurns(t *testing.T) {
 	}
 }
 
+func (*workLog) Crowded(uint64) bool { return false }
+
 func (*workLog) SlackTicks() int { return 0 }

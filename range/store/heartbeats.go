@@ -146,3 +146,11 @@ func (s *Store) Progress(group uint64, bytes int64) {
 // SlackTicks returns what is left of the time allowed for large entries. The disk and other nodes
 // may be that much later than usual before they count as failed. Safe for concurrent use.
 func (s *Store) SlackTicks() int { return int(max(s.repeatUntil.Load()-s.ticks.Load(), 0)) }
+
+// crowdedGroups is the number of groups whose heartbeats in every tick take about a tenth of a worker's time.
+const crowdedGroups = 500
+
+// Crowded reports whether a group's worker has more loaded groups than that. Safe for concurrent use.
+func (s *Store) Crowded(group uint64) bool {
+	return s.shardOf(group).counters.loaded.Load() > crowdedGroups
+}

@@ -12,7 +12,7 @@ import (
 // build. A small world would never cross the shipped ones. No answer may depend on any of them. The
 // thresholds that a node's configuration has are drawn by each seed instead.
 var smallConstants = map[string]map[string]string{
-	"proxy/router/latches.go":          {"orderedRanges": "2"},
+	"proxy/router/latches.go":          {"orderedRanges": "2", "latchesAtOnce": "3"},
 	"mvcc/compaction_hashes.go":        {"compactionHashStep": "8"},
 	"mvcc/compaction_pass.go":          {"maxWindowKeyBytes": "256"},
 	"mvcc/counts/count.go":             {"sumPages": "2"},
@@ -38,6 +38,7 @@ var smallConstants = map[string]map[string]string{
 	"proxy/remote/history.go":          {"maxHistoryPieces": "3", "windowBytes, maxPagesInFlight": "256, 6"},
 	"proxy/remote/view.go":             {"pointsAtOnce": "3"},
 	"proxy/router/leasekeys.go":        {"leaseLookupsAtOnce": "3", "firstLeaseKeys": "3"},
+	"proxy/router/read.go":             {"nudgesAtOnce": "2"},
 	"proxy/router/revoke.go":           {"leaseKeysAtOnce": "5"},
 	"proxy/watch/buffer.go":            {"pageSlots": "4"},
 	"proxy/watch/matcher.go":           {"mostLengths": "1"},
@@ -54,6 +55,7 @@ var smallConstants = map[string]map[string]string{
 	"range/remote/server.go":           {"maxLeaseKeys": "4"},
 	"range/replica/conflicts.go":       {"minSortedSpans, maxSortedRequests": "3, 2"},
 	"range/snapshot/index.go":          {"batchBytes": "256"},
+	"range/store/heartbeats.go":        {"crowdedGroups": "4"},
 	"range/replica/work.go":            {"maxTurnBytes": "128 << 10"},
 }
 
