@@ -1,11 +1,6 @@
 package host
 
-import (
-	"go.etcd.io/raft/v3/raftpb"
-
-	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/range/raftlog"
-)
+import "github.com/hawser-kv/hawser/proto/rangepb"
 
 // splitTimeouts is for how many election timeouts a split is expected while nothing brings it nearer.
 const splitTimeouts = 2
@@ -22,19 +17,20 @@ type awaitedSplit struct {
 }
 
 // isExpected reports whether an append should wait for the split. It wakes the holder, whose range may be quiesced.
-func (a *awaitedSplit) isExpected(m *raftpb.Message) bool {
+func (a *awaitedSplit) isExpected() bool {
 	var d *rangepb.RangeDescriptor
 	if dir := a.h.Eraser.cfg.Directory(); dir != nil {
 		d = dir.ByID(a.rangeID)
 	}
 	if d != nil {
 		holder := a.holderOf(d)
-		if holder == nil && m.GetIndex() != raftlog.InitialIndex || holder != nil && a.h.Snapshots.isReceiving(holder.RangeId) {
+		if holder == nil {
+			return a.h.Readers.Known(a.rangeID) != nil // The holder has just applied the split.
+		}
+		if a.h.Snapshots.isReceiving(holder.RangeId) {
 			return false
 		}
-		if holder != nil {
-			a.follow(holder)
-		}
+		a.follow(holder)
 	}
 	return a.stalledTicks < splitTimeouts*a.h.overtaking.electionTicks()
 }

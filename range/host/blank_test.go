@@ -65,3 +65,17 @@ func TestBlankWaitsForItsSplitWhileTheLeftRangeAdvances(t *testing.T) {
 		t.Error("it still waits for a left range that stands still")
 	}
 }
+
+// The left range has skipped the split by a snapshot. Writes to a range that needs this vote would wait in vain.
+func TestBlankAsksForASnapshotAtOnceIfNoReplicaHasItsKeys(t *testing.T) {
+	c := connect(newReceiver(t, rangeAt(2, 1, "", "m")))
+	c.cut(rangeAt(2, 1, "", "m"), rangeAt(2, 2, "m", ""))
+	c.Receive(2, 2, &raftpb.Message{
+		Type: raftpb.MsgApp.Enum(), From: new(uint64(1)), To: new(uint64(2)), Term: new(uint64(2)),
+		Index: new(uint64(raftlog.InitialIndex)), LogTerm: new(uint64(raftlog.InitialTerm)),
+	})
+	c.run()
+	if !slices.ContainsFunc(c.said, (*raftpb.Message).GetReject) {
+		t.Errorf("it has sent %v", c.said)
+	}
+}

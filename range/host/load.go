@@ -176,7 +176,7 @@ func (m *blankMember) Handle(ev any) {
 		case raftpb.MsgPreVote, raftpb.MsgVote, raftpb.MsgApp:
 			m.request = msg
 		}
-		if msg.GetType() == raftpb.MsgApp && msg.GetTo() == m.replicaID && m.split.isExpected(msg) {
+		if msg.GetType() == raftpb.MsgApp && msg.GetTo() == m.replicaID && m.split.isExpected() {
 			return // the leader repeats it after each heartbeat
 		}
 	}
