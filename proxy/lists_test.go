@@ -3,6 +3,7 @@ package proxy
 import (
 	"bytes"
 	"cmp"
+	"errors"
 	"fmt"
 	"math"
 	"strings"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
 	"google.golang.org/grpc"
@@ -89,7 +91,7 @@ func TestAReplayedListKeepsItsRevisionOrFails(t *testing.T) {
 		b, kv, _ := serveLargeList(t, router.Config{Responses: router.NewResponses(router.MinResponseBytes), RequestTimeout: time.Minute})
 		_, addr := startServer(t, b, func(*Config) {})
 		// The server can send only a window ahead of this client.
-		stream, err := dial(t, addr, grpc.WithInitialWindowSize(64<<10)).NewStream(t.Context(), &grpc.StreamDesc{ServerStreams: true},
+		stream, err := dial(t, addr, grpc.WithInitialWindowSize(64<<10)).NewStream(t.Context(), &grpc.StreamDesc{},
 			pb.KV_Range_FullMethodName, grpc.MaxCallRecvMsgSize(math.MaxInt32))
 		if err != nil {
 			t.Fatal(err)
@@ -108,8 +110,11 @@ func TestAReplayedListKeepsItsRevisionOrFails(t *testing.T) {
 			t.Fatal(err)
 		}
 		var resp pb.RangeResponse
-		if err := stream.RecvMsg(&resp); (err != nil) != compacts || err == nil && len(resp.Kvs) != listKeys {
-			t.Errorf("with a compaction %t: %d keys, %v", compacts, len(resp.Kvs), err)
+		switch err := stream.RecvMsg(&resp); {
+		case compacts && !errors.Is(err, rpctypes.ErrGRPCCompacted):
+			t.Errorf("after a compaction: %d keys, %v", len(resp.Kvs), err)
+		case !compacts && (err != nil || len(resp.Kvs) != listKeys):
+			t.Errorf("without a compaction: %d keys, %v", len(resp.Kvs), err)
 		}
 		wantNothingHeld(t, b)
 	}

@@ -23,6 +23,7 @@ type source struct {
 		// data is that of the last block, for which gRPC asks twice.
 		last *block
 		data []byte
+		err  error
 	}
 }
 
@@ -40,19 +41,26 @@ func (s *source) blocks(r run) (out mem.BufferSlice) {
 	return out
 }
 
-func (b *block) ReadOnlyData() []byte {
+// read returns the block's data, or as much of it as precedes an error.
+func (b *block) read() ([]byte, error) {
 	s := b.source
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.mu.last != b {
-		s.mu.last = b
-		s.mu.data = make([]byte, b.length)
-		if n, _ := s.file.ReadAt(s.mu.data, b.offset); n < b.length { // The pool reports the error.
-			s.failed.Store(true)
-			s.mu.data = malformed(b.length)
-		}
+		data := make([]byte, b.length)
+		n, err := io.ReadFull(io.NewSectionReader(s.file, b.offset, int64(b.length)), data)
+		s.mu.last, s.mu.data, s.mu.err = b, data[:n], err
 	}
-	return s.mu.data
+	return s.mu.data, s.mu.err
+}
+
+func (b *block) ReadOnlyData() []byte {
+	data, err := b.read()
+	if err != nil { // The pool reports it.
+		b.source.failed.Store(true)
+		return malformed(b.length)
+	}
+	return data
 }
 
 func (b *block) Len() int { return b.length }

@@ -18,6 +18,12 @@ const (
 
 var errChanged = errors.New("spill: the rows of a response have changed since they were measured")
 
+// ReplayError says why a page of a Replay cannot be read again. All that precedes it is whole rows.
+type ReplayError struct{ Cause error }
+
+func (e *ReplayError) Error() string { return "spill: cannot read a list again: " + e.Cause.Error() }
+func (e *ReplayError) Unwrap() error { return e.Cause }
+
 // Source is a list at a fixed revision. It returns so many rows from a key on, as they are sent, and the key
 // at which the next rows begin.
 type Source func(from []byte, rows int64) (kvs []*mvccpb.KeyValue, next []byte, err error)
@@ -74,7 +80,8 @@ func (r *Replay) Write(row []byte) (int, error) {
 	return len(row), r.hold(2 * int64(growth)) // The rows of a page, and their encoding.
 }
 
-// ReadAt implements io.ReaderAt. It is meant for ascending offsets, and starts over for any other.
+// ReadAt implements io.ReaderAt. It is meant for ascending offsets, and starts over for any other. The error is
+// io.EOF or a *ReplayError.
 func (r *Replay) ReadAt(p []byte, offset int64) (n int, _ error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -85,8 +92,10 @@ func (r *Replay) ReadAt(p []byte, offset int64) (n int, _ error) {
 	for n < len(p) {
 		if skip := offset + int64(n) - at.offset; skip < int64(len(at.data)) {
 			n += copy(p[n:], at.data[skip:])
+		} else if at.nextPage == len(r.pages) {
+			return n, io.EOF
 		} else if err := r.advance(at); err != nil {
-			return n, err
+			return n, &ReplayError{err}
 		}
 	}
 	return n, nil
@@ -94,9 +103,6 @@ func (r *Replay) ReadAt(p []byte, offset int64) (n int, _ error) {
 
 // advance moves a cursor to the next page, if that still has the rows that were written.
 func (r *Replay) advance(at *replayCursor) error {
-	if at.nextPage == len(r.pages) {
-		return io.EOF
-	}
 	page := r.pages[at.nextPage]
 	rows, nextKey, err := r.source(at.nextKey, page.rows)
 	if err != nil {

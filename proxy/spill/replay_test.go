@@ -8,7 +8,9 @@ import (
 	"strconv"
 	"testing"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/protobuf/proto"
 )
 
 func TestAReplayEqualsAFileOrFails(t *testing.T) {
@@ -51,5 +53,20 @@ func TestAReplayEqualsAFileOrFails(t *testing.T) {
 	rows[len(rows)-1].Version++
 	if _, err := io.Copy(io.Discard, io.NewSectionReader(replay, 0, writer.Size)); !errors.Is(err, errChanged) {
 		t.Errorf("after a change of a row: %v", err)
+	}
+}
+
+func TestPaddingOfAnySizeDecodes(t *testing.T) {
+	for _, around := range []int{152, 16 << 10, 32 << 10} {
+		for size := around - 150; size < around+150; size++ {
+			var message []byte
+			for len(message) < size {
+				message = append(message, padding(size-len(message))...)
+			}
+			var resp pb.RangeResponse
+			if err := proto.Unmarshal(message, &resp); err != nil || len(message) != size || len(resp.Kvs) > 0 {
+				t.Fatalf("padding of %d bytes has %d, and %d keys: %v", size, len(message), len(resp.Kvs), err)
+			}
+		}
 	}
 }

@@ -3,12 +3,17 @@ package spill
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"reflect"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/hawser-kv/hawser/mvcc"
 )
 
 var errLost = status.Error(codes.Unavailable, "hawser: the rest of the response is lost: its scratch file was discarded, or its keys cannot be read again; try again")
@@ -39,21 +44,67 @@ func SenderOf(call context.Context) (_ Sender, found bool) {
 }
 
 // Send sends a result of Encode or Buffers without compression, and frees it. It waits while the client does
-// not read. After an error the message is incomplete, and the call must end.
+// not read. After an error the message lacks rows, and the call must end with that error.
 func (s Sender) Send(message mem.BufferSlice) error {
 	defer message.Free()
-	prefix := binary.BigEndian.AppendUint32([]byte{0}, uint32(message.Len()))
+	rest := message.Len()
+	prefix := binary.BigEndian.AppendUint32([]byte{0}, uint32(rest))
 	for _, buffer := range message {
-		data := buffer.ReadOnlyData()
-		if b, ok := buffer.(*block); ok && b.source.failed.Load() {
-			return errLost
-		}
+		data, readErr := dataOf(buffer)
 		if err := s.put(prefix, data); err != nil {
 			return err
 		}
 		prefix = nil
+		rest -= len(data)
+		if readErr != nil {
+			return s.abort(rest, readErr)
+		}
 	}
 	return nil
+}
+
+// dataOf returns the data of a buffer, or as much of it as precedes an error.
+func dataOf(buffer mem.Buffer) ([]byte, error) {
+	if b, ok := buffer.(*block); ok {
+		return b.read()
+	}
+	return buffer.ReadOnlyData(), nil
+}
+
+// abort ends a message whose last bytes cannot be read, and returns the status of its call. gRPC's client reports
+// that status only after a message that it can decode. A replay fails between two rows, so padding can stand for the rest.
+func (s Sender) abort(rest int, cause error) error {
+	if _, betweenRows := errors.AsType[*ReplayError](cause); !betweenRows {
+		return errLost
+	}
+	for rest > 0 {
+		field := padding(rest)
+		if err := s.put(nil, field); err != nil {
+			return err
+		}
+		rest -= len(field)
+	}
+	if errors.Is(cause, mvcc.ErrCompacted) {
+		return rpctypes.ErrGRPCCompacted
+	}
+	return errLost
+}
+
+// padding returns the first of some unknown fields that take so many bytes together, which must be at least two.
+func padding(bytes int) []byte {
+	const (
+		unknownField = 15
+		// The tag and the length take two bytes of a short field, and three of a long one.
+		shortBytes, longBytes = 128, 16 << 10
+	)
+	content := bytes - 2
+	switch {
+	case bytes >= longBytes+2:
+		content = longBytes - 3
+	case bytes > shortBytes:
+		content = shortBytes / 2
+	}
+	return protowire.AppendBytes(protowire.AppendTag(nil, unknownField, protowire.BytesType), make([]byte, content))
 }
 
 // put queues bytes for the connection's writer.
