@@ -166,7 +166,8 @@ func (n *process) frontendConfig() FrontendConfig {
 		Ceiling: n.ceiling(),
 		Requests: admission.Config{
 			Now: background.Uptime, After: background.System{}.After, Cores: runtime.GOMAXPROCS(0),
-			MaxBytes: memory.Requests, MaxWait: timeout / 2, Congested: n.monitor.LinkFull, Background: n.budget,
+			MaxBytes: memory.Requests, HasSpareMemory: n.ceiling().HasSpareHeap,
+			MaxWait: timeout / 2, Congested: n.monitor.LinkFull, Background: n.budget,
 		},
 		Router: router.Config{
 			RequestTimeout: timeout,

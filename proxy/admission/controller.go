@@ -35,6 +35,8 @@ type Config struct {
 	// MaxBytes bounds the memory of waiting and running requests. Spared ones have half as much
 	// again. 0: 512 MiB.
 	MaxBytes int64
+	// HasSpareMemory reports whether the process uses so little memory that small requests may exceed MaxBytes. nil: never.
+	HasSpareMemory func() bool
 	// MaxWait is the longest time that a request waits. 0: 3.5 s.
 	MaxWait time.Duration
 	// Cores is the number of processors, of which scans leave a quarter, or one, to other work.
@@ -70,6 +72,8 @@ type Controller struct {
 	memory memory
 	// reserve is for some of the requests that do not fit in memory: see mayUseReserve.
 	reserve memory
+	// burst is for the small ones among the rest, while the process has spare memory.
+	burst memory
 	// local is used before memory by requests of that Origin.
 	local   memory
 	ticking bool
@@ -99,9 +103,13 @@ type lane struct {
 // Those include the writes whose clients have left, and whose tickets have therefore ended. It must not block.
 func New(cfg Config, hasRoom func(bytes int64, urgent bool) bool) *Controller {
 	cfg.MaxBytes, cfg.MaxWait = cmp.Or(cfg.MaxBytes, 512<<20), cmp.Or(cfg.MaxWait, 3500*time.Millisecond)
+	if cfg.HasSpareMemory == nil {
+		cfg.HasSpareMemory = func() bool { return false }
+	}
 	c := &Controller{cfg: cfg, hasRoom: hasRoom}
 	c.memory.limit = cfg.MaxBytes
 	c.reserve.limit = cfg.MaxBytes / 2
+	c.burst.limit = min(burstFactor*cfg.MaxBytes, maxBurstBytes)
 	c.local.limit = localFactor * cfg.MaxBytes
 	open := func(l Lane, lowest int64, slack, stuck time.Duration) {
 		lowest = cmp.Or(cfg.Window, lowest)
@@ -339,5 +347,5 @@ func (c *Controller) Stats() (lanes [laneCount]LaneStats, heldBytes int64) {
 		lanes[i] = l.stats
 		lanes[i].Window, lanes[i].InFlight, lanes[i].Waiting = l.window.limit, l.cost, l.queue.length
 	}
-	return lanes, c.memory.principals.Total() + c.reserve.principals.Total() + c.local.principals.Total()
+	return lanes, c.memory.principals.Total() + c.reserve.principals.Total() + c.burst.principals.Total() + c.local.principals.Total()
 }

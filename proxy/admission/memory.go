@@ -5,6 +5,10 @@ import "github.com/hawser-kv/hawser/mvcc"
 // localFactor is the memory of Local requests, as a multiple of Config.MaxBytes.
 const localFactor = 8
 
+// Small requests that find no other memory may use burstFactor times Config.MaxBytes, up to maxBurstBytes, while the
+// process can spare it. One is small if it holds at most smallBytes.
+const burstFactor, maxBurstBytes, smallBytes = 4, 256 << 20, requestBytes + 4<<10
+
 // freeWeight lets a lane hold that many times the free bytes. One connection alone can then use about
 // three quarters of the limit.
 const freeWeight = 12
@@ -79,6 +83,8 @@ func (c *Controller) budgetFor(r *Request) (*memory, error) {
 		return &c.memory, nil
 	case c.mayUseReserve(r) && c.reserve.admits(r):
 		return &c.reserve, nil
+	case r.body == 0 && r.bytes <= smallBytes && c.burst.admits(r) && c.cfg.HasSpareMemory():
+		return &c.burst, nil
 	}
 	return nil, ErrMemoryFull
 }

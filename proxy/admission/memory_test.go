@@ -1,6 +1,7 @@
 package admission
 
 import (
+	"errors"
 	"testing"
 
 	"github.com/hawser-kv/hawser/mvcc"
@@ -31,6 +32,32 @@ func wantMemoryBeside(t *testing.T, requests int, floods ...string) {
 				t.Fatalf("request %d of a quiet principal is rejected in lane %v, with %d bytes held", i, l, m.principals.Total())
 			}
 			m.add(&r, r.bytes)
+		}
+	}
+}
+
+// A server with 1 GiB has 64 MiB for requests.
+func TestABurstOfSmallRequestsUsesSpareMemory(t *testing.T) {
+	const limit, clients = 64 << 20, 10_000
+	for _, connections := range []uint64{1, 200, clients} {
+		spare := true
+		c := (&model{}).node(Config{MaxBytes: limit, HasSpareMemory: func() bool { return spare }})
+		list := listOf("host")
+		for i := range uint64(clients) {
+			list.Client.Connection = i % connections
+			submit(t, c, list)
+		}
+		if _, err := c.Submit(put("host", 0, 16<<20)); !errors.Is(err, ErrMemoryFull) {
+			t.Errorf("a large write: %v", err)
+		}
+		spare = false
+		if _, err := c.Submit(list); !errors.Is(err, ErrMemoryFull) {
+			t.Errorf("without spare memory: %v", err)
+		}
+		spare = true
+		fill(c, list)
+		if _, held := c.Stats(); held > limit+maxBurstBytes {
+			t.Errorf("a flood holds %d bytes", held)
 		}
 	}
 }

@@ -71,6 +71,17 @@ func (c MemoryCeiling) HasRoomFor(bytes int64) bool {
 	return bytes <= c.free()
 }
 
+// HasSpareHeap reports whether live objects and stacks leave the collector more than its headroom, a quarter of the
+// heap. It does not block. A node that shares its process has nothing to spare.
+func (c MemoryCeiling) HasSpareHeap() bool {
+	if c.Process == nil {
+		return false
+	}
+	samples := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/heap/stacks:bytes"}}
+	metrics.Read(samples)
+	return int64(samples[0].Value.Uint64()+samples[1].Value.Uint64()) < c.Heap/4*3
+}
+
 // free leaves an eighth of the limit for what other requests allocate meanwhile.
 func (c MemoryCeiling) free() int64 {
 	samples := []metrics.Sample{{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}}
