@@ -12,7 +12,17 @@ import (
 
 // IndexSweep is a position in a pass over the revision index and the lease index. The zero value
 // is the start.
-type IndexSweep struct{ next []byte }
+type IndexSweep struct {
+	next []byte
+	// end, unless it is nil, ends the pass within the revision index.
+	end []byte
+}
+
+// EventSweep returns the start of a pass over only the rows of the revision index from first to last.
+func EventSweep(first, last int64) IndexSweep {
+	lower, upper := EventSpan(first, last)
+	return IndexSweep{next: lower, end: upper}
+}
 
 // SweepIndexes visits at most maxRows index rows, and deletes those whose key is stale. The caller
 // guarantees that stale keys have no versions and get none during the call.
@@ -24,7 +34,11 @@ func (s *Store) SweepIndexes(at *IndexSweep, maxRows int, stale func(key []byte)
 	if prefix == durable.LeasePrefix {
 		header = leaseKeyHeaderLen
 	}
-	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: at.next, UpperBound: []byte{prefix + 1}})
+	end := at.end
+	if end == nil {
+		end = []byte{prefix + 1}
+	}
+	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: at.next, UpperBound: end})
 	if err != nil {
 		return false, err
 	}
@@ -47,7 +61,7 @@ func (s *Store) SweepIndexes(at *IndexSweep, maxRows int, stale func(key []byte)
 	switch {
 	case ok:
 		at.next = bytes.Clone(it.Key())
-	case prefix == durable.EventPrefix:
+	case prefix == durable.EventPrefix && at.end == nil:
 		at.next = []byte{durable.LeasePrefix}
 	default:
 		at.next = nil

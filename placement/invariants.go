@@ -125,6 +125,7 @@ func factsOf(s *meta.State) (facts []fact) {
 	}
 	add("floors", fmt.Sprint(map[uint64]int64(s.Floors())))
 	add("holds", s.Holds)
+	add("recoveries", s.Recoveries)
 	add("timeline", s.Timeline)
 	add("dates", fmt.Sprint(s.Times))
 	add("members", s.Members())

@@ -56,7 +56,7 @@ func (s *Source) listBackups(ctx context.Context) (*backups, error) {
 		} else if s.cfg.Location == "" && errors.Is(err, archive.ErrEmpty) {
 			err = nil // The first scheduled backup is not finished.
 		} else if s.cfg.Location == "" {
-			err = fmt.Errorf("the history is compacted, and the scheduled backups cannot be read from here (name a copy with --backups): %w", err)
+			err = fmt.Errorf("%s, and the scheduled backups cannot be read from here (name a copy with --backups): %w", s.lack(), err)
 		}
 		if err != nil {
 			return nil, err
@@ -64,6 +64,14 @@ func (s *Source) listBackups(ctx context.Context) (*backups, error) {
 	}
 	s.backups = b
 	return b, nil
+}
+
+// lack says why the source needs backups.
+func (s *Source) lack() string {
+	if s.withoutKeys {
+		return "the keys must come from a backup"
+	}
+	return "the history is compacted"
 }
 
 // adopt takes the backups of this cluster, and their marks.
@@ -87,7 +95,7 @@ func (s *Source) adopt(ctx context.Context, b *backups, catalog *archive.Catalog
 		}); n >= 0 {
 			own.Files = own.Files[:n]
 		}
-		if len(own.Files) > 0 && (!cluster.OfTenant || own.Last().Revision >= cluster.OldestState) {
+		if len(own.Files) > 0 && !s.withoutKeys && (!cluster.OfTenant || own.Last().Revision >= cluster.OldestState) {
 			// A user who may not read the witnesses has only the dates above.
 			if has, err := s.online().HasHistory(ctx, &own); err == nil && !has {
 				own.Files = nil

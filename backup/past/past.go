@@ -70,6 +70,8 @@ type Source struct {
 	marks clock.Marks
 	// observed are the marks without the dates of backup files. More revisions may precede such a date than its file has.
 	observed clock.Marks
+	// withoutKeys: the cluster is asked nothing that needs the ranges of the keys.
+	withoutKeys bool
 	// backups is nil until they are needed.
 	backups *backups
 }
@@ -87,7 +89,7 @@ func Open(ctx context.Context, cfg Config) (*Source, error) {
 func (s *Source) describe(ctx context.Context, firstDated int64) (cluster *adminpb.DescribePastResponse, _ clock.Marks, _ error) {
 	for _, span := range s.cover.spans {
 		key, end := interval(span)
-		one, err := call(ctx, s, adminpb.NewPastClient(s.cfg.Conn).DescribePast, &adminpb.DescribePastRequest{Key: key, RangeEnd: end, FirstDated: firstDated, Provenance: cluster == nil})
+		one, err := call(ctx, s, adminpb.NewPastClient(s.cfg.Conn).DescribePast, &adminpb.DescribePastRequest{Key: key, RangeEnd: end, FirstDated: firstDated, Provenance: cluster == nil, WithoutKeys: s.withoutKeys})
 		switch {
 		case err != nil:
 			return nil, nil, err

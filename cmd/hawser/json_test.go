@@ -21,6 +21,7 @@ var rewriteJSON = flag.Bool("rewrite-json", false, "write testdata/json.txt anew
 var jsonCommands = []string{
 	"cluster status", "cluster get", "cluster events", "node list", "node undrain name", "node drain name --no-wait", "top", "usage",
 	"range list", "range describe 1", "range split k", "range check", "range move 1 name name --no-wait", "range merge 1 --no-wait",
+	"range recover 1 --dry-run --from replica",
 	"rebalance --dry-run", "job list", "job cancel x", "quota list", "limit list", "tenant list", "tenant status a", "user connections u",
 	"follow status", "follow check", "upgrade status", "upgrade finish",
 	"rule list", "rule set name --dry-run", "rule remove name --no-wait", "node label name a=b c-",

@@ -13,10 +13,10 @@ import (
 )
 
 func rangeCommand(a *app) *cobra.Command {
-	cmd := group("range", "Find, split, scatter, merge, move and check ranges", "")
+	cmd := group("range", "Find, split, scatter, merge, move, check and recover ranges", "")
 	e := a.newEnv(cmd)
 	a.addWithOutput(cmd, rangeListCommand(e), rangeDescribeCommand(e),
-		rangeSplitCommand(e), rangeScatterCommand(e), rangeMoveCommand(e), rangeMergeCommand(e), rangeCheckCommand(e))
+		rangeSplitCommand(e), rangeScatterCommand(e), rangeMoveCommand(e), rangeMergeCommand(e), rangeCheckCommand(e), rangeRecoverCommand(e))
 	cmd.AddCommand(transferLeaderCommand(e))
 	return cmd
 }

@@ -60,6 +60,7 @@ type localData struct {
 	err     func() error
 	load    func() *placementpb.NodeLoad
 	hasher  check.Local
+	recover func(*placementpb.RecoveryCall, func(*placementpb.RecoveryAnswer, error))
 	pin     func(rev, compacted int64, pieces []rangepb.Piece) (mvcc.PinnedVersions, error)
 	backups *schedule.ScheduleAccess
 }

@@ -33,7 +33,8 @@ func (c *Core) openMemberFrontend() *Frontend {
 	f := openFrontend(c.session, localData{
 		quota: c.Quota, lowSpace: c.LowSpace, moved: func(id uint64, name string, open bool) { c.events.TenantMove(id, name, open) },
 		failed: c.engine.Fault.Failed(), err: c.Err, load: c.NodeLoad,
-		hasher: &c.Integrity.Hasher, pin: export.ForScan(c.engine, c.Ranges.PinVersions), backups: &c.cfg.Backups,
+		recover: c.Ranges.Recover,
+		hasher:  &c.Integrity.Hasher, pin: export.ForScan(c.engine, c.Ranges.PinVersions), backups: &c.cfg.Backups,
 	}, kc)
 	f.Policy.Meters.Meter = newMeter(c)
 	f.Outages = newMemberOutages(c, f)

@@ -158,6 +158,10 @@ func (s Survey) outageOf(reason Reason, ranges []RangeState) Outage {
 		missing.add(x)
 	}
 	o.Nodes = union(union(slices.Clone(missing.down), missing.corrupt), missing.behind)
-	o.Why, o.Action = s.why(missing), s.action(missing)
+	ifGone := "see 'hawser recover --help'."
+	if reason != Fenced && len(ranges) > 0 { // A range's recovery needs a sequencer that serves.
+		ifGone = fmt.Sprintf("'hawser range recover %d' brings that range back while the others serve.", ranges[0].Desc.RangeId)
+	}
+	o.Why, o.Action = s.why(missing), s.action(missing, ifGone)
 	return o
 }

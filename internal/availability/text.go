@@ -54,7 +54,8 @@ func (s Survey) why(m missingVotes) string {
 	return "Votes are missing: " + strings.Join(causes, "; ") + "."
 }
 
-func (s Survey) action(m missingVotes) string {
+// action advises how to get the votes back. ifGone is the advice for a majority that will not return.
+func (s Survey) action(m missingVotes, ifGone string) string {
 	var steps []string
 	if m.recovers {
 		steps = append(steps, fmt.Sprintf("Let %s catch up, and restart no node meanwhile; if it makes no progress, check its log and its disk.", s.nodeList(m.behind)))
@@ -66,7 +67,7 @@ func (s Survey) action(m missingVotes) string {
 		steps = append(steps, "A corrupt replica is replaced only once its range has a quorum; see docs/reference/corruption.md.")
 	}
 	if m.stuck {
-		steps = append(steps, "If a majority is lost for good, see 'hawser recover --help'.")
+		steps = append(steps, "If a majority is lost for good, "+ifGone)
 	} else if !m.recovers {
 		steps = append(steps, "If this lasts, check the links between the other nodes, and their disks.")
 	}

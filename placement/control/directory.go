@@ -92,6 +92,17 @@ func (d *Directory) Merged(merged Range, rightID uint64) {
 	d.table.remove(y)
 }
 
+// Recovered replaces lost ranges with their successor, which still needs all replicas but one (R21).
+func (d *Directory) Recovered(successor Range, lostIDs []uint64) {
+	for _, id := range lostIDs {
+		x := d.table.get(id)
+		d.reconciler.forget(x)
+		d.table.remove(x)
+	}
+	d.reconciler.enqueue(d.table.insert(rangeState{Range: successor}))
+	d.reconciler.stale, d.reconciler.changed = true, true
+}
+
 // Thawed says that an attempt to merge a range with its right neighbour was given up.
 func (d *Directory) Thawed(id uint64) {
 	b := &d.table.edit(d.table.get(id)).mergeBackoff

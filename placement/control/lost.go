@@ -12,7 +12,7 @@ import (
 // that holds one can be emptied.
 
 // lostRemedy ends a message about such a range.
-const lostRemedy = "start the nodes that are down, or see `hawser recover plan` if they are gone for good"
+const lostRemedy = "start the nodes that are down, or see `hawser range recover` if they are gone for good"
 
 // involves reports whether a node has a replica of a range, or may get one from the open intent.
 func (x *rangeState) involves(nodeID uint64) bool {

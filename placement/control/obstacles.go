@@ -162,7 +162,7 @@ func rebalanceObstacle(s *snapshot) string {
 			switch {
 			case !x.Desc.HasVoterOn(m.NodeID):
 			case !s.hasQuorum(x.Desc):
-				return fmt.Sprintf("range %d has lost its quorum; start its nodes, or see `hawser recover plan`", x.id())
+				return fmt.Sprintf("range %d has lost its quorum; start its nodes, or see `hawser range recover`", x.id())
 			case !emptied || !x.busy() && !s.layout.HasDestination(x.toCopy(false, s.now), m.NodeID):
 				return fmt.Sprintf("node %s is down and holds range %d; start, drain or remove it", s.label(m.NodeID), x.id())
 			}

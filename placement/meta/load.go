@@ -123,6 +123,8 @@ func (l loader) take(r row) error {
 		return decodeInto(r, &l.backup)
 	case holdsRow:
 		return decodeInto(r, &l.Holds)
+	case recoveriesRow:
+		return decodeInto(r, &l.Recoveries)
 	case timelineRow:
 		return decodeInto(r, &l.Timeline)
 	}

@@ -37,19 +37,24 @@ func (s *State) merge(e *entry, m *placementpb.Merge) error {
 	e.setRange(left)
 	e.decide(left, m.Decided())
 
-	id := right.Desc.RangeId
+	s.retire(e, right)
+	return nil
+}
+
+// retire takes a range out of the directory for good. It stays a former range while lease pairs name it.
+func (s *State) retire(e *entry, r *Range) {
+	id := r.Desc.RangeId
 	delete(s.ranges, id)
 	e.drop(rowKey(rangeRow, id))
-	for _, entry := range right.Decided {
+	for _, entry := range r.Decided {
 		e.drop(rowKey(decidedRow, id, entry.MetaIndex))
 	}
 	if s.pairs[id] == 0 {
-		dropEnds(e, right)
-		return nil
+		dropEnds(e, r)
+		return
 	}
-	s.former[id] = &Range{Desc: right.Desc, Ends: right.Ends}
-	e.set(rowKey(formerRangeRow, id), right.Desc)
-	return nil
+	s.former[id] = &Range{Desc: r.Desc, Ends: r.Ends}
+	e.set(rowKey(formerRangeRow, id), r.Desc)
 }
 
 // unnamed says that no lease pair names a range any more.

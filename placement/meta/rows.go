@@ -20,6 +20,7 @@ const (
 	formerFloorRow byte = 'F' // Floor of a removed tenant: revision, tenant
 	holdsRow       byte = 'H' // Holds
 	moveRow        byte = 'M' // FollowState of a tenant: tenant
+	recoveriesRow  byte = 'R' // Recoveries, once there is one
 	timeRow        byte = 'T' // RevisionTimes with one mark: Unix milliseconds
 	authRow        byte = 'a' // AuthHeader
 	membershipRow  byte = 'c' // MembershipHeader, once the members or the settings have changed

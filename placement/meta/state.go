@@ -32,6 +32,8 @@ type State struct {
 	Holds *placementpb.Holds
 	// FormerFloors are the floors of removed tenants (R15).
 	FormerFloors tenancy.FormerFloors
+	// Recoveries are those of single ranges (R21), or nil. They are immutable.
+	Recoveries *placementpb.Recoveries
 	// Timeline has the ages of revisions that releases up to 0.8.0 stored, or is nil. It is immutable.
 	Timeline *placementpb.Timeline
 	// Times has the dates of revisions. Apply changes it in place.
@@ -159,6 +161,8 @@ func (s *State) apply(e *entry, cmd placementpb.Command) error {
 		return s.pinBoundary(e, c.PinBoundary)
 	case *placementpb.MetaCommand_Merge:
 		return s.merge(e, c.Merge)
+	case *placementpb.MetaCommand_Recovery:
+		return s.recover(e, c.Recovery)
 	case *placementpb.MetaCommand_ChangeReplicas:
 		return s.changeReplicas(e, c.ChangeReplicas)
 	case *placementpb.MetaCommand_GrantLeases:

@@ -22,6 +22,8 @@ type Floors struct {
 		// left has the floors of removed tenants, and former has them by key.
 		left   tenancy.FormerFloors
 		former mvcc.Thresholds
+		// recovered has the floors of recovered ranges by key (R21).
+		recovered mvcc.Thresholds
 		// compacted is the cluster's compacted revision, while there are floors.
 		compacted int64
 		// byKey is the last result of ByKey, for those tenants. A change of the floors drops it.
@@ -47,7 +49,7 @@ func (c *Floors) Cut(cut *placementpb.Cut) {
 	if cut.Follow != nil {
 		c.flooredTo.Store(cut.Follow.FlooredTo)
 	}
-	if !c.any && len(cut.Floors) == 0 {
+	if !c.any && len(cut.Floors) == 0 && cut.Recoveries == nil {
 		return
 	}
 	c.mu.Lock()
@@ -71,7 +73,12 @@ func (c *Floors) Cut(cut *placementpb.Cut) {
 	for _, change := range cut.AuthChanges {
 		c.mu.floors.AuthChanged(change)
 	}
-	c.mu.compacted, c.any = cut.Compacted, len(c.mu.floors) > 0 || c.mu.former.Highest(nil, nil) > 0
+	for _, r := range cut.Recoveries.GetAll() {
+		c.mu.recovered = mvcc.MaxThresholds(c.mu.recovered, mvcc.ThresholdsWithin(r.Successor.Start, r.Successor.End, r.Floor, 0))
+		c.mu.byKey = nil
+	}
+	c.mu.compacted = cut.Compacted
+	c.any = len(c.mu.floors) > 0 || max(c.mu.former.Highest(nil, nil), c.mu.recovered.Highest(nil, nil)) > 0
 }
 
 // Floor returns the highest floor in [start, end), or -1. An empty end is that of the keyspace.
@@ -79,8 +86,8 @@ func (c *Floors) Floor(tenants *placementpb.TenantSet, start, end []byte) int64 
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	floor := c.mu.floors.OfSpan(tenants, start, end)
-	if former := c.mu.former.Highest(start, end); former > 0 {
-		return max(floor, former)
+	if byKey := max(c.mu.former.Highest(start, end), c.mu.recovered.Highest(start, end)); byKey > 0 {
+		return max(floor, byKey)
 	}
 	return floor
 }
@@ -91,7 +98,7 @@ func (c *Floors) ByKey(current func() *placementpb.TenantSet) mvcc.Thresholds {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if tenants := current(); c.mu.byKey == nil || tenants != c.mu.tenants {
-		byKey := mvcc.MaxThresholds(tenancy.FloorsByKey(c.mu.floors, tenants), c.mu.former)
+		byKey := mvcc.MaxThresholds(tenancy.FloorsByKey(c.mu.floors, tenants), mvcc.MaxThresholds(c.mu.former, c.mu.recovered))
 		c.mu.byKey, c.mu.tenants = &byKey, tenants
 	}
 	return *c.mu.byKey
@@ -107,9 +114,17 @@ func (c *Floors) At(tenants *placementpb.TenantSet, compacted, revision int64) t
 // FlooredTo returns the revision up to which only the floors hide the placeholders of a load, or 0.
 func (c *Floors) FlooredTo() int64 { return c.flooredTo.Load() }
 
-// FloorRemains reports whether a floor of the keys outside all tenants is above the cluster's
-// compacted revision. That can outlast the last tenant.
+// FloorRemains reports whether a floor that needs no tenant is above the cluster's compacted revision.
 func (c *Floors) FloorRemains() bool {
+	c.mu.RLock()
+	recovered := c.mu.recovered.Highest(nil, nil) > max(c.mu.compacted, 0)
+	c.mu.RUnlock()
+	return recovered || c.outlastsTenants()
+}
+
+// outlastsTenants reports whether a floor of the keys outside all tenants, or of a removed tenant, is above the
+// cluster's compacted revision.
+func (c *Floors) outlastsTenants() bool {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	floor, ok := c.mu.floors[0]

@@ -58,7 +58,7 @@ func (r Task) Start(g *background.Group) {
 		var failing background.Episode
 		for !t.Stopped() {
 			tenants, pause := r.Tenants(), background.Forever
-			if tenants.Len() == 0 && !r.Floors.FloorRemains() && r.Window == 0 {
+			if tenants.Len() == 0 && !r.Floors.outlastsTenants() && r.Window == 0 {
 				s.ages = ages{}
 			} else {
 				var err error

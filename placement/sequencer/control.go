@@ -83,6 +83,8 @@ func (s *Sequencer) askedForPlacement(n *node, r *placementpb.PlacementRequest) 
 		reply(s.policy.asked(r))
 	case placementpb.PlacementRequest_ACTION_LIST_PINS:
 		reply(&placementpb.PlacementResult{Id: r.Id, PinnedRanges: s.directory.pinned()})
+	case placementpb.PlacementRequest_ACTION_LEDGERS, placementpb.PlacementRequest_ACTION_RECOVER:
+		reply(s.recoveries.asked(r))
 	default:
 		s.control.Operator.Ask(r, by.waits, reply)
 	}

@@ -54,6 +54,12 @@ func (d *directory) insert(x *ledger) {
 	}
 }
 
+// remove takes a range out of the proposed state. Another must take its keys.
+func (d *directory) remove(x *ledger) {
+	d.byStart.Delete(startEntry{start: x.desc.Start})
+	delete(d.byID, x.id)
+}
+
 // get returns the range with the id, nil if there is none.
 func (d *directory) get(id uint64) *ledger { return d.byID[id] }
 
@@ -108,11 +114,11 @@ func (d *directory) split(x *ledger, key []byte) (right *ledger) {
 	x.desc = &rangepb.RangeDescriptor{
 		RangeId: x.id, Start: old.Start, End: key, Epoch: old.Epoch + 1,
 		Replicas: old.Replicas, ReplicaSetVersion: old.ReplicaSetVersion, NextReplicaId: old.NextReplicaId,
-		AutomaticStart: old.AutomaticStart,
+		AutomaticStart: old.AutomaticStart, Lost: old.Lost,
 	}
 	desc := &rangepb.RangeDescriptor{
 		RangeId: d.nextID, Start: key, End: old.End, Epoch: old.Epoch + 1,
-		ReplicaSetVersion: 0,
+		ReplicaSetVersion: 0, Lost: old.Lost,
 	}
 	for i, rep := range old.Replicas {
 		half := &rangepb.Replica{NodeId: rep.NodeId, ReplicaId: uint64(i + 1), Learner: rep.Learner}
@@ -158,6 +164,9 @@ func (d *directory) fill(cut *placementpb.Cut) {
 		}
 		if y := x.absorbed(); y != nil {
 			add(y)
+		}
+		for _, lost := range x.replaces {
+			add(lost)
 		}
 	})
 }

@@ -49,6 +49,8 @@ type ledger struct {
 	unansweredPolls int
 	// merge is the one that the range takes part in, until its entry is applied.
 	merge *merge
+	// replaces are the lost ranges that the range succeeds, until its recovery is applied (R21).
+	replaces []*ledger
 	// startPinned overrides desc.AutomaticStart, in the proposed state.
 	startPinned bool
 

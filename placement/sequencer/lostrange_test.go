@@ -25,7 +25,7 @@ func newLostRanges(t *testing.T, lost, healthy int) *elasticModel {
 
 func (m *elasticModel) wantLostRange(r *placementpb.MemberResult) {
 	m.t.Helper()
-	if r.GetReason() != placementpb.RefusalReason_REFUSAL_REASON_UNHEALTHY || !strings.Contains(r.Message, "range 1") || !strings.Contains(r.Message, "hawser recover plan") {
+	if r.GetReason() != placementpb.RefusalReason_REFUSAL_REASON_UNHEALTHY || !strings.Contains(r.Message, "range 1") || !strings.Contains(r.Message, "hawser range recover") {
 		m.t.Fatalf("want a refusal that names the range and the remedy: %v", r)
 	}
 }

@@ -217,8 +217,7 @@ func (s *merges) propose(m *merge) {
 func (d *directory) merge(x, y *ledger, merged *rangepb.RangeDescriptor) {
 	x.ends = append(x.ends[:len(x.ends):len(x.ends)], meta.FormerEnd{Epoch: x.desc.Epoch, End: x.desc.End})
 	x.desc = merged
-	d.byStart.Delete(startEntry{start: y.desc.Start})
-	delete(d.byID, y.id)
+	d.remove(y)
 }
 
 // applied publishes the merge: one cut widens the left range and removes the right one.

@@ -150,7 +150,13 @@ func (g *registrations) sessionOver(n *node) {
 	})
 }
 
-// mergedAway closes a range for good, because its left neighbour has taken over its keys.
+// founding notes a range that is active from its beginning: the successor of a recovery.
+func (g *registrations) founding(x *ledger) {
+	x.active = true
+	g.wakes[x.id] = 0
+}
+
+// mergedAway closes a range for good, because its left neighbour or its successor has taken over its keys.
 func (g *registrations) mergedAway(x *ledger) {
 	x.active, x.open = false, false
 	x.asking = nil

@@ -24,6 +24,7 @@ type subjects struct {
 	registrations  registrations
 	splits         splits
 	merges         merges
+	recoveries     recoveries
 	intents        intents
 	fast           fastRanges
 	leasing        leasing
@@ -72,6 +73,11 @@ func (s *Sequencer) wireSubjects() {
 	s.merges = merges{
 		proposals: &s.proposals, speech: &s.speech, changes: &s.changes, directory: &s.directory, sessions: &s.sessions, leaders: &s.leaders,
 		sequencer: s, controlled: &s.control.Directory, deferrals: &s.deferrals, leasing: &s.leasing, registrations: &s.registrations, splits: &s.splits,
+	}
+	s.recoveries = recoveries{
+		states: s.states, proposals: &s.proposals, speech: &s.speech, changes: &s.changes, directory: &s.directory, bound: &s.bound,
+		control: s.control, controlled: &s.control.Directory, authentication: &s.authentication, following: &s.following,
+		fast: &s.fast, leasing: &s.leasing, splits: &s.splits, registrations: &s.registrations,
 	}
 	s.intents = intents{
 		proposals: &s.proposals, speech: &s.speech, changes: &s.changes, directory: &s.directory, leaders: &s.leaders,
@@ -147,6 +153,7 @@ func (s *Sequencer) fillCut(n *node, cut *placementpb.Cut) {
 	cut.Upgrade = ifNew(&n.told.Upgrade, s.upgrade.step)
 	cut.Backup = ifNew(&n.told.Backup, st.Backup())
 	cut.Holds = ifNew(&n.told.Holds, st.Holds)
+	cut.Recoveries = ifNew(&n.told.Recoveries, st.Recoveries)
 	cut.Policy = ifNew(&n.told.Policy, st.Policy())
 	cut.Follow = ifNew(&n.told.Follow, st.Follow())
 	cut.Nodes = ifNew(&n.told.Nodes, st.Members())

@@ -1590,7 +1590,7 @@ var File_proto_adminpb_admin_proto protoreflect.FileDescriptor
 
 const file_proto_adminpb_admin_proto_rawDesc = "" +
 	"\n" +
-	"\x19proto/adminpb/admin.proto\x12\x0ehawser.adminpb\x1a\x1aproto/adminpb/backup.proto\x1a\x19proto/adminpb/check.proto\x1a\x1bproto/adminpb/cluster.proto\x1a\x1fproto/adminpb/connections.proto\x1a\x1fproto/adminpb/diagnostics.proto\x1a\x19proto/adminpb/rules.proto\x1a\x19proto/adminpb/stats.proto\x1a\x19proto/rangepb/range.proto\";\n" +
+	"\x19proto/adminpb/admin.proto\x12\x0ehawser.adminpb\x1a\x1aproto/adminpb/backup.proto\x1a\x19proto/adminpb/check.proto\x1a\x1bproto/adminpb/cluster.proto\x1a\x1fproto/adminpb/connections.proto\x1a\x1fproto/adminpb/diagnostics.proto\x1a\x1cproto/adminpb/recovery.proto\x1a\x19proto/adminpb/rules.proto\x1a\x19proto/adminpb/stats.proto\x1a\x19proto/rangepb/range.proto\";\n" +
 	"\x11ListRangesRequest\x12\x14\n" +
 	"\x05start\x18\x01 \x01(\fR\x05start\x12\x10\n" +
 	"\x03end\x18\x02 \x01(\fR\x03end\"\xe2\x01\n" +
@@ -1717,7 +1717,7 @@ const file_proto_adminpb_admin_proto_rawDesc = "" +
 	"\n" +
 	"unix_nanos\x18[ \x01(\x03R\tunixNanos\x12%\n" +
 	"\vincarnation\x18\\ \x01(\x04H\x00R\vincarnation\x88\x01\x01B\x0e\n" +
-	"\f_incarnation2\xf1\x14\n" +
+	"\f_incarnation2\xa5\x16\n" +
 	"\x05Admin\x12S\n" +
 	"\n" +
 	"ListRanges\x12!.hawser.adminpb.ListRangesRequest\x1a\".hawser.adminpb.ListRangesResponse\x12\\\n" +
@@ -1747,7 +1747,9 @@ const file_proto_adminpb_admin_proto_rawDesc = "" +
 	"RemoveRule\x12!.hawser.adminpb.RemoveRuleRequest\x1a\x1f.hawser.adminpb.PlacementChange\x12N\n" +
 	"\tLabelNode\x12 .hawser.adminpb.LabelNodeRequest\x1a\x1f.hawser.adminpb.PlacementChange\x12P\n" +
 	"\tListRules\x12 .hawser.adminpb.ListRulesRequest\x1a!.hawser.adminpb.ListRulesResponse\x12X\n" +
-	"\vCheckRanges\x12\".hawser.adminpb.CheckRangesRequest\x1a#.hawser.adminpb.CheckRangesResponse0\x01\x12D\n" +
+	"\vCheckRanges\x12\".hawser.adminpb.CheckRangesRequest\x1a#.hawser.adminpb.CheckRangesResponse0\x01\x12\\\n" +
+	"\x11PlanRangeRecovery\x12(.hawser.adminpb.PlanRangeRecoveryRequest\x1a\x1d.hawser.adminpb.RangeRecovery\x12T\n" +
+	"\fRecoverRange\x12#.hawser.adminpb.RecoverRangeRequest\x1a\x1d.hawser.adminpb.RangeRecovery(\x01\x12D\n" +
 	"\x05Usage\x12\x1c.hawser.adminpb.UsageRequest\x1a\x1d.hawser.adminpb.UsageResponse\x12>\n" +
 	"\x03Top\x12\x1a.hawser.adminpb.TopRequest\x1a\x1b.hawser.adminpb.TopResponse\x12J\n" +
 	"\aHeatMap\x12\x1e.hawser.adminpb.HeatMapRequest\x1a\x1f.hawser.adminpb.HeatMapResponse\x12M\n" +
@@ -1771,72 +1773,75 @@ func file_proto_adminpb_admin_proto_rawDescGZIP() []byte {
 
 var file_proto_adminpb_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
 var file_proto_adminpb_admin_proto_goTypes = []any{
-	(*ListRangesRequest)(nil),       // 0: hawser.adminpb.ListRangesRequest
-	(*ListRangesResponse)(nil),      // 1: hawser.adminpb.ListRangesResponse
-	(*RangeInfo)(nil),               // 2: hawser.adminpb.RangeInfo
-	(*DescribeRangeRequest)(nil),    // 3: hawser.adminpb.DescribeRangeRequest
-	(*DescribeRangeResponse)(nil),   // 4: hawser.adminpb.DescribeRangeResponse
-	(*RaftInfo)(nil),                // 5: hawser.adminpb.RaftInfo
-	(*SplitRangeRequest)(nil),       // 6: hawser.adminpb.SplitRangeRequest
-	(*SplitRangeResponse)(nil),      // 7: hawser.adminpb.SplitRangeResponse
-	(*TransferLeaderRequest)(nil),   // 8: hawser.adminpb.TransferLeaderRequest
-	(*TransferLeaderResponse)(nil),  // 9: hawser.adminpb.TransferLeaderResponse
-	(*ListNodesRequest)(nil),        // 10: hawser.adminpb.ListNodesRequest
-	(*ListNodesResponse)(nil),       // 11: hawser.adminpb.ListNodesResponse
-	(*NodeInfo)(nil),                // 12: hawser.adminpb.NodeInfo
-	(*UpgradeStatusRequest)(nil),    // 13: hawser.adminpb.UpgradeStatusRequest
-	(*UpgradeStatusResponse)(nil),   // 14: hawser.adminpb.UpgradeStatusResponse
-	(*MemberVersion)(nil),           // 15: hawser.adminpb.MemberVersion
-	(*FinishUpgradeRequest)(nil),    // 16: hawser.adminpb.FinishUpgradeRequest
-	(*FinishUpgradeResponse)(nil),   // 17: hawser.adminpb.FinishUpgradeResponse
-	(*ListJobsRequest)(nil),         // 18: hawser.adminpb.ListJobsRequest
-	(*ListJobsResponse)(nil),        // 19: hawser.adminpb.ListJobsResponse
-	(*JobInfo)(nil),                 // 20: hawser.adminpb.JobInfo
-	(*ServerInfoRequest)(nil),       // 21: hawser.adminpb.ServerInfoRequest
-	(*ServerInfoResponse)(nil),      // 22: hawser.adminpb.ServerInfoResponse
-	nil,                             // 23: hawser.adminpb.ListRangesResponse.NodesEntry
-	nil,                             // 24: hawser.adminpb.ListJobsResponse.NodesEntry
-	(*rangepb.RangeDescriptor)(nil), // 25: hawser.rangepb.RangeDescriptor
-	(*PlannerJob)(nil),              // 26: hawser.adminpb.PlannerJob
-	(*BackupRequest)(nil),           // 27: hawser.adminpb.BackupRequest
-	(*ClusterStatusRequest)(nil),    // 28: hawser.adminpb.ClusterStatusRequest
-	(*GetSettingsRequest)(nil),      // 29: hawser.adminpb.GetSettingsRequest
-	(*SetSettingsRequest)(nil),      // 30: hawser.adminpb.SetSettingsRequest
-	(*MoveRangeRequest)(nil),        // 31: hawser.adminpb.MoveRangeRequest
-	(*MergeRangeRequest)(nil),       // 32: hawser.adminpb.MergeRangeRequest
-	(*DrainNodeRequest)(nil),        // 33: hawser.adminpb.DrainNodeRequest
-	(*RebalanceRequest)(nil),        // 34: hawser.adminpb.RebalanceRequest
-	(*PlanRebalanceRequest)(nil),    // 35: hawser.adminpb.PlanRebalanceRequest
-	(*UndrainNodeRequest)(nil),      // 36: hawser.adminpb.UndrainNodeRequest
-	(*CancelJobRequest)(nil),        // 37: hawser.adminpb.CancelJobRequest
-	(*ScatterRangesRequest)(nil),    // 38: hawser.adminpb.ScatterRangesRequest
-	(*SetRuleRequest)(nil),          // 39: hawser.adminpb.SetRuleRequest
-	(*RemoveRuleRequest)(nil),       // 40: hawser.adminpb.RemoveRuleRequest
-	(*LabelNodeRequest)(nil),        // 41: hawser.adminpb.LabelNodeRequest
-	(*ListRulesRequest)(nil),        // 42: hawser.adminpb.ListRulesRequest
-	(*CheckRangesRequest)(nil),      // 43: hawser.adminpb.CheckRangesRequest
-	(*UsageRequest)(nil),            // 44: hawser.adminpb.UsageRequest
-	(*TopRequest)(nil),              // 45: hawser.adminpb.TopRequest
-	(*HeatMapRequest)(nil),          // 46: hawser.adminpb.HeatMapRequest
-	(*RangeMapRequest)(nil),         // 47: hawser.adminpb.RangeMapRequest
-	(*DiagnoseRequest)(nil),         // 48: hawser.adminpb.DiagnoseRequest
-	(*UserConnectionsRequest)(nil),  // 49: hawser.adminpb.UserConnectionsRequest
-	(*BackupResponse)(nil),          // 50: hawser.adminpb.BackupResponse
-	(*ClusterStatusResponse)(nil),   // 51: hawser.adminpb.ClusterStatusResponse
-	(*SettingsResponse)(nil),        // 52: hawser.adminpb.SettingsResponse
-	(*JobProgress)(nil),             // 53: hawser.adminpb.JobProgress
-	(*PlanRebalanceResponse)(nil),   // 54: hawser.adminpb.PlanRebalanceResponse
-	(*UndrainNodeResponse)(nil),     // 55: hawser.adminpb.UndrainNodeResponse
-	(*CancelJobResponse)(nil),       // 56: hawser.adminpb.CancelJobResponse
-	(*PlacementChange)(nil),         // 57: hawser.adminpb.PlacementChange
-	(*ListRulesResponse)(nil),       // 58: hawser.adminpb.ListRulesResponse
-	(*CheckRangesResponse)(nil),     // 59: hawser.adminpb.CheckRangesResponse
-	(*UsageResponse)(nil),           // 60: hawser.adminpb.UsageResponse
-	(*TopResponse)(nil),             // 61: hawser.adminpb.TopResponse
-	(*HeatMapResponse)(nil),         // 62: hawser.adminpb.HeatMapResponse
-	(*RangeMapResponse)(nil),        // 63: hawser.adminpb.RangeMapResponse
-	(*DiagnoseResponse)(nil),        // 64: hawser.adminpb.DiagnoseResponse
-	(*UserConnectionsResponse)(nil), // 65: hawser.adminpb.UserConnectionsResponse
+	(*ListRangesRequest)(nil),        // 0: hawser.adminpb.ListRangesRequest
+	(*ListRangesResponse)(nil),       // 1: hawser.adminpb.ListRangesResponse
+	(*RangeInfo)(nil),                // 2: hawser.adminpb.RangeInfo
+	(*DescribeRangeRequest)(nil),     // 3: hawser.adminpb.DescribeRangeRequest
+	(*DescribeRangeResponse)(nil),    // 4: hawser.adminpb.DescribeRangeResponse
+	(*RaftInfo)(nil),                 // 5: hawser.adminpb.RaftInfo
+	(*SplitRangeRequest)(nil),        // 6: hawser.adminpb.SplitRangeRequest
+	(*SplitRangeResponse)(nil),       // 7: hawser.adminpb.SplitRangeResponse
+	(*TransferLeaderRequest)(nil),    // 8: hawser.adminpb.TransferLeaderRequest
+	(*TransferLeaderResponse)(nil),   // 9: hawser.adminpb.TransferLeaderResponse
+	(*ListNodesRequest)(nil),         // 10: hawser.adminpb.ListNodesRequest
+	(*ListNodesResponse)(nil),        // 11: hawser.adminpb.ListNodesResponse
+	(*NodeInfo)(nil),                 // 12: hawser.adminpb.NodeInfo
+	(*UpgradeStatusRequest)(nil),     // 13: hawser.adminpb.UpgradeStatusRequest
+	(*UpgradeStatusResponse)(nil),    // 14: hawser.adminpb.UpgradeStatusResponse
+	(*MemberVersion)(nil),            // 15: hawser.adminpb.MemberVersion
+	(*FinishUpgradeRequest)(nil),     // 16: hawser.adminpb.FinishUpgradeRequest
+	(*FinishUpgradeResponse)(nil),    // 17: hawser.adminpb.FinishUpgradeResponse
+	(*ListJobsRequest)(nil),          // 18: hawser.adminpb.ListJobsRequest
+	(*ListJobsResponse)(nil),         // 19: hawser.adminpb.ListJobsResponse
+	(*JobInfo)(nil),                  // 20: hawser.adminpb.JobInfo
+	(*ServerInfoRequest)(nil),        // 21: hawser.adminpb.ServerInfoRequest
+	(*ServerInfoResponse)(nil),       // 22: hawser.adminpb.ServerInfoResponse
+	nil,                              // 23: hawser.adminpb.ListRangesResponse.NodesEntry
+	nil,                              // 24: hawser.adminpb.ListJobsResponse.NodesEntry
+	(*rangepb.RangeDescriptor)(nil),  // 25: hawser.rangepb.RangeDescriptor
+	(*PlannerJob)(nil),               // 26: hawser.adminpb.PlannerJob
+	(*BackupRequest)(nil),            // 27: hawser.adminpb.BackupRequest
+	(*ClusterStatusRequest)(nil),     // 28: hawser.adminpb.ClusterStatusRequest
+	(*GetSettingsRequest)(nil),       // 29: hawser.adminpb.GetSettingsRequest
+	(*SetSettingsRequest)(nil),       // 30: hawser.adminpb.SetSettingsRequest
+	(*MoveRangeRequest)(nil),         // 31: hawser.adminpb.MoveRangeRequest
+	(*MergeRangeRequest)(nil),        // 32: hawser.adminpb.MergeRangeRequest
+	(*DrainNodeRequest)(nil),         // 33: hawser.adminpb.DrainNodeRequest
+	(*RebalanceRequest)(nil),         // 34: hawser.adminpb.RebalanceRequest
+	(*PlanRebalanceRequest)(nil),     // 35: hawser.adminpb.PlanRebalanceRequest
+	(*UndrainNodeRequest)(nil),       // 36: hawser.adminpb.UndrainNodeRequest
+	(*CancelJobRequest)(nil),         // 37: hawser.adminpb.CancelJobRequest
+	(*ScatterRangesRequest)(nil),     // 38: hawser.adminpb.ScatterRangesRequest
+	(*SetRuleRequest)(nil),           // 39: hawser.adminpb.SetRuleRequest
+	(*RemoveRuleRequest)(nil),        // 40: hawser.adminpb.RemoveRuleRequest
+	(*LabelNodeRequest)(nil),         // 41: hawser.adminpb.LabelNodeRequest
+	(*ListRulesRequest)(nil),         // 42: hawser.adminpb.ListRulesRequest
+	(*CheckRangesRequest)(nil),       // 43: hawser.adminpb.CheckRangesRequest
+	(*PlanRangeRecoveryRequest)(nil), // 44: hawser.adminpb.PlanRangeRecoveryRequest
+	(*RecoverRangeRequest)(nil),      // 45: hawser.adminpb.RecoverRangeRequest
+	(*UsageRequest)(nil),             // 46: hawser.adminpb.UsageRequest
+	(*TopRequest)(nil),               // 47: hawser.adminpb.TopRequest
+	(*HeatMapRequest)(nil),           // 48: hawser.adminpb.HeatMapRequest
+	(*RangeMapRequest)(nil),          // 49: hawser.adminpb.RangeMapRequest
+	(*DiagnoseRequest)(nil),          // 50: hawser.adminpb.DiagnoseRequest
+	(*UserConnectionsRequest)(nil),   // 51: hawser.adminpb.UserConnectionsRequest
+	(*BackupResponse)(nil),           // 52: hawser.adminpb.BackupResponse
+	(*ClusterStatusResponse)(nil),    // 53: hawser.adminpb.ClusterStatusResponse
+	(*SettingsResponse)(nil),         // 54: hawser.adminpb.SettingsResponse
+	(*JobProgress)(nil),              // 55: hawser.adminpb.JobProgress
+	(*PlanRebalanceResponse)(nil),    // 56: hawser.adminpb.PlanRebalanceResponse
+	(*UndrainNodeResponse)(nil),      // 57: hawser.adminpb.UndrainNodeResponse
+	(*CancelJobResponse)(nil),        // 58: hawser.adminpb.CancelJobResponse
+	(*PlacementChange)(nil),          // 59: hawser.adminpb.PlacementChange
+	(*ListRulesResponse)(nil),        // 60: hawser.adminpb.ListRulesResponse
+	(*CheckRangesResponse)(nil),      // 61: hawser.adminpb.CheckRangesResponse
+	(*RangeRecovery)(nil),            // 62: hawser.adminpb.RangeRecovery
+	(*UsageResponse)(nil),            // 63: hawser.adminpb.UsageResponse
+	(*TopResponse)(nil),              // 64: hawser.adminpb.TopResponse
+	(*HeatMapResponse)(nil),          // 65: hawser.adminpb.HeatMapResponse
+	(*RangeMapResponse)(nil),         // 66: hawser.adminpb.RangeMapResponse
+	(*DiagnoseResponse)(nil),         // 67: hawser.adminpb.DiagnoseResponse
+	(*UserConnectionsResponse)(nil),  // 68: hawser.adminpb.UserConnectionsResponse
 }
 var file_proto_adminpb_admin_proto_depIdxs = []int32{
 	2,  // 0: hawser.adminpb.ListRangesResponse.ranges:type_name -> hawser.adminpb.RangeInfo
@@ -1876,47 +1881,51 @@ var file_proto_adminpb_admin_proto_depIdxs = []int32{
 	41, // 34: hawser.adminpb.Admin.LabelNode:input_type -> hawser.adminpb.LabelNodeRequest
 	42, // 35: hawser.adminpb.Admin.ListRules:input_type -> hawser.adminpb.ListRulesRequest
 	43, // 36: hawser.adminpb.Admin.CheckRanges:input_type -> hawser.adminpb.CheckRangesRequest
-	44, // 37: hawser.adminpb.Admin.Usage:input_type -> hawser.adminpb.UsageRequest
-	45, // 38: hawser.adminpb.Admin.Top:input_type -> hawser.adminpb.TopRequest
-	46, // 39: hawser.adminpb.Admin.HeatMap:input_type -> hawser.adminpb.HeatMapRequest
-	47, // 40: hawser.adminpb.Admin.RangeMap:input_type -> hawser.adminpb.RangeMapRequest
-	48, // 41: hawser.adminpb.Admin.Diagnose:input_type -> hawser.adminpb.DiagnoseRequest
-	49, // 42: hawser.adminpb.Admin.UserConnections:input_type -> hawser.adminpb.UserConnectionsRequest
-	21, // 43: hawser.adminpb.Admin.ServerInfo:input_type -> hawser.adminpb.ServerInfoRequest
-	1,  // 44: hawser.adminpb.Admin.ListRanges:output_type -> hawser.adminpb.ListRangesResponse
-	4,  // 45: hawser.adminpb.Admin.DescribeRange:output_type -> hawser.adminpb.DescribeRangeResponse
-	7,  // 46: hawser.adminpb.Admin.SplitRange:output_type -> hawser.adminpb.SplitRangeResponse
-	9,  // 47: hawser.adminpb.Admin.TransferLeader:output_type -> hawser.adminpb.TransferLeaderResponse
-	11, // 48: hawser.adminpb.Admin.ListNodes:output_type -> hawser.adminpb.ListNodesResponse
-	14, // 49: hawser.adminpb.Admin.UpgradeStatus:output_type -> hawser.adminpb.UpgradeStatusResponse
-	17, // 50: hawser.adminpb.Admin.FinishUpgrade:output_type -> hawser.adminpb.FinishUpgradeResponse
-	19, // 51: hawser.adminpb.Admin.ListJobs:output_type -> hawser.adminpb.ListJobsResponse
-	50, // 52: hawser.adminpb.Admin.Backup:output_type -> hawser.adminpb.BackupResponse
-	51, // 53: hawser.adminpb.Admin.ClusterStatus:output_type -> hawser.adminpb.ClusterStatusResponse
-	52, // 54: hawser.adminpb.Admin.GetSettings:output_type -> hawser.adminpb.SettingsResponse
-	52, // 55: hawser.adminpb.Admin.SetSettings:output_type -> hawser.adminpb.SettingsResponse
-	53, // 56: hawser.adminpb.Admin.MoveRange:output_type -> hawser.adminpb.JobProgress
-	53, // 57: hawser.adminpb.Admin.MergeRange:output_type -> hawser.adminpb.JobProgress
-	53, // 58: hawser.adminpb.Admin.DrainNode:output_type -> hawser.adminpb.JobProgress
-	53, // 59: hawser.adminpb.Admin.Rebalance:output_type -> hawser.adminpb.JobProgress
-	54, // 60: hawser.adminpb.Admin.PlanRebalance:output_type -> hawser.adminpb.PlanRebalanceResponse
-	55, // 61: hawser.adminpb.Admin.UndrainNode:output_type -> hawser.adminpb.UndrainNodeResponse
-	56, // 62: hawser.adminpb.Admin.CancelJob:output_type -> hawser.adminpb.CancelJobResponse
-	53, // 63: hawser.adminpb.Admin.ScatterRanges:output_type -> hawser.adminpb.JobProgress
-	57, // 64: hawser.adminpb.Admin.SetRule:output_type -> hawser.adminpb.PlacementChange
-	57, // 65: hawser.adminpb.Admin.RemoveRule:output_type -> hawser.adminpb.PlacementChange
-	57, // 66: hawser.adminpb.Admin.LabelNode:output_type -> hawser.adminpb.PlacementChange
-	58, // 67: hawser.adminpb.Admin.ListRules:output_type -> hawser.adminpb.ListRulesResponse
-	59, // 68: hawser.adminpb.Admin.CheckRanges:output_type -> hawser.adminpb.CheckRangesResponse
-	60, // 69: hawser.adminpb.Admin.Usage:output_type -> hawser.adminpb.UsageResponse
-	61, // 70: hawser.adminpb.Admin.Top:output_type -> hawser.adminpb.TopResponse
-	62, // 71: hawser.adminpb.Admin.HeatMap:output_type -> hawser.adminpb.HeatMapResponse
-	63, // 72: hawser.adminpb.Admin.RangeMap:output_type -> hawser.adminpb.RangeMapResponse
-	64, // 73: hawser.adminpb.Admin.Diagnose:output_type -> hawser.adminpb.DiagnoseResponse
-	65, // 74: hawser.adminpb.Admin.UserConnections:output_type -> hawser.adminpb.UserConnectionsResponse
-	22, // 75: hawser.adminpb.Admin.ServerInfo:output_type -> hawser.adminpb.ServerInfoResponse
-	44, // [44:76] is the sub-list for method output_type
-	12, // [12:44] is the sub-list for method input_type
+	44, // 37: hawser.adminpb.Admin.PlanRangeRecovery:input_type -> hawser.adminpb.PlanRangeRecoveryRequest
+	45, // 38: hawser.adminpb.Admin.RecoverRange:input_type -> hawser.adminpb.RecoverRangeRequest
+	46, // 39: hawser.adminpb.Admin.Usage:input_type -> hawser.adminpb.UsageRequest
+	47, // 40: hawser.adminpb.Admin.Top:input_type -> hawser.adminpb.TopRequest
+	48, // 41: hawser.adminpb.Admin.HeatMap:input_type -> hawser.adminpb.HeatMapRequest
+	49, // 42: hawser.adminpb.Admin.RangeMap:input_type -> hawser.adminpb.RangeMapRequest
+	50, // 43: hawser.adminpb.Admin.Diagnose:input_type -> hawser.adminpb.DiagnoseRequest
+	51, // 44: hawser.adminpb.Admin.UserConnections:input_type -> hawser.adminpb.UserConnectionsRequest
+	21, // 45: hawser.adminpb.Admin.ServerInfo:input_type -> hawser.adminpb.ServerInfoRequest
+	1,  // 46: hawser.adminpb.Admin.ListRanges:output_type -> hawser.adminpb.ListRangesResponse
+	4,  // 47: hawser.adminpb.Admin.DescribeRange:output_type -> hawser.adminpb.DescribeRangeResponse
+	7,  // 48: hawser.adminpb.Admin.SplitRange:output_type -> hawser.adminpb.SplitRangeResponse
+	9,  // 49: hawser.adminpb.Admin.TransferLeader:output_type -> hawser.adminpb.TransferLeaderResponse
+	11, // 50: hawser.adminpb.Admin.ListNodes:output_type -> hawser.adminpb.ListNodesResponse
+	14, // 51: hawser.adminpb.Admin.UpgradeStatus:output_type -> hawser.adminpb.UpgradeStatusResponse
+	17, // 52: hawser.adminpb.Admin.FinishUpgrade:output_type -> hawser.adminpb.FinishUpgradeResponse
+	19, // 53: hawser.adminpb.Admin.ListJobs:output_type -> hawser.adminpb.ListJobsResponse
+	52, // 54: hawser.adminpb.Admin.Backup:output_type -> hawser.adminpb.BackupResponse
+	53, // 55: hawser.adminpb.Admin.ClusterStatus:output_type -> hawser.adminpb.ClusterStatusResponse
+	54, // 56: hawser.adminpb.Admin.GetSettings:output_type -> hawser.adminpb.SettingsResponse
+	54, // 57: hawser.adminpb.Admin.SetSettings:output_type -> hawser.adminpb.SettingsResponse
+	55, // 58: hawser.adminpb.Admin.MoveRange:output_type -> hawser.adminpb.JobProgress
+	55, // 59: hawser.adminpb.Admin.MergeRange:output_type -> hawser.adminpb.JobProgress
+	55, // 60: hawser.adminpb.Admin.DrainNode:output_type -> hawser.adminpb.JobProgress
+	55, // 61: hawser.adminpb.Admin.Rebalance:output_type -> hawser.adminpb.JobProgress
+	56, // 62: hawser.adminpb.Admin.PlanRebalance:output_type -> hawser.adminpb.PlanRebalanceResponse
+	57, // 63: hawser.adminpb.Admin.UndrainNode:output_type -> hawser.adminpb.UndrainNodeResponse
+	58, // 64: hawser.adminpb.Admin.CancelJob:output_type -> hawser.adminpb.CancelJobResponse
+	55, // 65: hawser.adminpb.Admin.ScatterRanges:output_type -> hawser.adminpb.JobProgress
+	59, // 66: hawser.adminpb.Admin.SetRule:output_type -> hawser.adminpb.PlacementChange
+	59, // 67: hawser.adminpb.Admin.RemoveRule:output_type -> hawser.adminpb.PlacementChange
+	59, // 68: hawser.adminpb.Admin.LabelNode:output_type -> hawser.adminpb.PlacementChange
+	60, // 69: hawser.adminpb.Admin.ListRules:output_type -> hawser.adminpb.ListRulesResponse
+	61, // 70: hawser.adminpb.Admin.CheckRanges:output_type -> hawser.adminpb.CheckRangesResponse
+	62, // 71: hawser.adminpb.Admin.PlanRangeRecovery:output_type -> hawser.adminpb.RangeRecovery
+	62, // 72: hawser.adminpb.Admin.RecoverRange:output_type -> hawser.adminpb.RangeRecovery
+	63, // 73: hawser.adminpb.Admin.Usage:output_type -> hawser.adminpb.UsageResponse
+	64, // 74: hawser.adminpb.Admin.Top:output_type -> hawser.adminpb.TopResponse
+	65, // 75: hawser.adminpb.Admin.HeatMap:output_type -> hawser.adminpb.HeatMapResponse
+	66, // 76: hawser.adminpb.Admin.RangeMap:output_type -> hawser.adminpb.RangeMapResponse
+	67, // 77: hawser.adminpb.Admin.Diagnose:output_type -> hawser.adminpb.DiagnoseResponse
+	68, // 78: hawser.adminpb.Admin.UserConnections:output_type -> hawser.adminpb.UserConnectionsResponse
+	22, // 79: hawser.adminpb.Admin.ServerInfo:output_type -> hawser.adminpb.ServerInfoResponse
+	46, // [46:80] is the sub-list for method output_type
+	12, // [12:46] is the sub-list for method input_type
 	12, // [12:12] is the sub-list for extension type_name
 	12, // [12:12] is the sub-list for extension extendee
 	0,  // [0:12] is the sub-list for field type_name
@@ -1932,6 +1941,7 @@ func file_proto_adminpb_admin_proto_init() {
 	file_proto_adminpb_cluster_proto_init()
 	file_proto_adminpb_connections_proto_init()
 	file_proto_adminpb_diagnostics_proto_init()
+	file_proto_adminpb_recovery_proto_init()
 	file_proto_adminpb_rules_proto_init()
 	file_proto_adminpb_stats_proto_init()
 	file_proto_adminpb_admin_proto_msgTypes[2].OneofWrappers = []any{}

@@ -22,38 +22,40 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Admin_ListRanges_FullMethodName      = "/hawser.adminpb.Admin/ListRanges"
-	Admin_DescribeRange_FullMethodName   = "/hawser.adminpb.Admin/DescribeRange"
-	Admin_SplitRange_FullMethodName      = "/hawser.adminpb.Admin/SplitRange"
-	Admin_TransferLeader_FullMethodName  = "/hawser.adminpb.Admin/TransferLeader"
-	Admin_ListNodes_FullMethodName       = "/hawser.adminpb.Admin/ListNodes"
-	Admin_UpgradeStatus_FullMethodName   = "/hawser.adminpb.Admin/UpgradeStatus"
-	Admin_FinishUpgrade_FullMethodName   = "/hawser.adminpb.Admin/FinishUpgrade"
-	Admin_ListJobs_FullMethodName        = "/hawser.adminpb.Admin/ListJobs"
-	Admin_Backup_FullMethodName          = "/hawser.adminpb.Admin/Backup"
-	Admin_ClusterStatus_FullMethodName   = "/hawser.adminpb.Admin/ClusterStatus"
-	Admin_GetSettings_FullMethodName     = "/hawser.adminpb.Admin/GetSettings"
-	Admin_SetSettings_FullMethodName     = "/hawser.adminpb.Admin/SetSettings"
-	Admin_MoveRange_FullMethodName       = "/hawser.adminpb.Admin/MoveRange"
-	Admin_MergeRange_FullMethodName      = "/hawser.adminpb.Admin/MergeRange"
-	Admin_DrainNode_FullMethodName       = "/hawser.adminpb.Admin/DrainNode"
-	Admin_Rebalance_FullMethodName       = "/hawser.adminpb.Admin/Rebalance"
-	Admin_PlanRebalance_FullMethodName   = "/hawser.adminpb.Admin/PlanRebalance"
-	Admin_UndrainNode_FullMethodName     = "/hawser.adminpb.Admin/UndrainNode"
-	Admin_CancelJob_FullMethodName       = "/hawser.adminpb.Admin/CancelJob"
-	Admin_ScatterRanges_FullMethodName   = "/hawser.adminpb.Admin/ScatterRanges"
-	Admin_SetRule_FullMethodName         = "/hawser.adminpb.Admin/SetRule"
-	Admin_RemoveRule_FullMethodName      = "/hawser.adminpb.Admin/RemoveRule"
-	Admin_LabelNode_FullMethodName       = "/hawser.adminpb.Admin/LabelNode"
-	Admin_ListRules_FullMethodName       = "/hawser.adminpb.Admin/ListRules"
-	Admin_CheckRanges_FullMethodName     = "/hawser.adminpb.Admin/CheckRanges"
-	Admin_Usage_FullMethodName           = "/hawser.adminpb.Admin/Usage"
-	Admin_Top_FullMethodName             = "/hawser.adminpb.Admin/Top"
-	Admin_HeatMap_FullMethodName         = "/hawser.adminpb.Admin/HeatMap"
-	Admin_RangeMap_FullMethodName        = "/hawser.adminpb.Admin/RangeMap"
-	Admin_Diagnose_FullMethodName        = "/hawser.adminpb.Admin/Diagnose"
-	Admin_UserConnections_FullMethodName = "/hawser.adminpb.Admin/UserConnections"
-	Admin_ServerInfo_FullMethodName      = "/hawser.adminpb.Admin/ServerInfo"
+	Admin_ListRanges_FullMethodName        = "/hawser.adminpb.Admin/ListRanges"
+	Admin_DescribeRange_FullMethodName     = "/hawser.adminpb.Admin/DescribeRange"
+	Admin_SplitRange_FullMethodName        = "/hawser.adminpb.Admin/SplitRange"
+	Admin_TransferLeader_FullMethodName    = "/hawser.adminpb.Admin/TransferLeader"
+	Admin_ListNodes_FullMethodName         = "/hawser.adminpb.Admin/ListNodes"
+	Admin_UpgradeStatus_FullMethodName     = "/hawser.adminpb.Admin/UpgradeStatus"
+	Admin_FinishUpgrade_FullMethodName     = "/hawser.adminpb.Admin/FinishUpgrade"
+	Admin_ListJobs_FullMethodName          = "/hawser.adminpb.Admin/ListJobs"
+	Admin_Backup_FullMethodName            = "/hawser.adminpb.Admin/Backup"
+	Admin_ClusterStatus_FullMethodName     = "/hawser.adminpb.Admin/ClusterStatus"
+	Admin_GetSettings_FullMethodName       = "/hawser.adminpb.Admin/GetSettings"
+	Admin_SetSettings_FullMethodName       = "/hawser.adminpb.Admin/SetSettings"
+	Admin_MoveRange_FullMethodName         = "/hawser.adminpb.Admin/MoveRange"
+	Admin_MergeRange_FullMethodName        = "/hawser.adminpb.Admin/MergeRange"
+	Admin_DrainNode_FullMethodName         = "/hawser.adminpb.Admin/DrainNode"
+	Admin_Rebalance_FullMethodName         = "/hawser.adminpb.Admin/Rebalance"
+	Admin_PlanRebalance_FullMethodName     = "/hawser.adminpb.Admin/PlanRebalance"
+	Admin_UndrainNode_FullMethodName       = "/hawser.adminpb.Admin/UndrainNode"
+	Admin_CancelJob_FullMethodName         = "/hawser.adminpb.Admin/CancelJob"
+	Admin_ScatterRanges_FullMethodName     = "/hawser.adminpb.Admin/ScatterRanges"
+	Admin_SetRule_FullMethodName           = "/hawser.adminpb.Admin/SetRule"
+	Admin_RemoveRule_FullMethodName        = "/hawser.adminpb.Admin/RemoveRule"
+	Admin_LabelNode_FullMethodName         = "/hawser.adminpb.Admin/LabelNode"
+	Admin_ListRules_FullMethodName         = "/hawser.adminpb.Admin/ListRules"
+	Admin_CheckRanges_FullMethodName       = "/hawser.adminpb.Admin/CheckRanges"
+	Admin_PlanRangeRecovery_FullMethodName = "/hawser.adminpb.Admin/PlanRangeRecovery"
+	Admin_RecoverRange_FullMethodName      = "/hawser.adminpb.Admin/RecoverRange"
+	Admin_Usage_FullMethodName             = "/hawser.adminpb.Admin/Usage"
+	Admin_Top_FullMethodName               = "/hawser.adminpb.Admin/Top"
+	Admin_HeatMap_FullMethodName           = "/hawser.adminpb.Admin/HeatMap"
+	Admin_RangeMap_FullMethodName          = "/hawser.adminpb.Admin/RangeMap"
+	Admin_Diagnose_FullMethodName          = "/hawser.adminpb.Admin/Diagnose"
+	Admin_UserConnections_FullMethodName   = "/hawser.adminpb.Admin/UserConnections"
+	Admin_ServerInfo_FullMethodName        = "/hawser.adminpb.Admin/ServerInfo"
 )
 
 // AdminClient is the client API for Admin service.
@@ -128,6 +130,12 @@ type AdminClient interface {
 	// CheckRanges compares the replicas of ranges by hash, and has corrupt ones replaced. It ends
 	// with its stream. NotFound: no such range.
 	CheckRanges(ctx context.Context, in *CheckRangesRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[CheckRangesResponse], error)
+	// PlanRangeRecovery says what RecoverRange would do and lose. NotFound: no such range. FailedPrecondition: the
+	// range has a quorum, the cluster is read-only, or its version is below 8.
+	PlanRangeRecovery(ctx context.Context, in *PlanRangeRecoveryRequest, opts ...grpc.CallOption) (*RangeRecovery, error)
+	// RecoverRange replaces a range that has lost its quorum, and answers when the new one serves. It also
+	// fails with FailedPrecondition for a risk that was not accepted. Repeating it completes an interrupted call.
+	RecoverRange(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[RecoverRangeRequest, RangeRecovery], error)
 	// Usage returns the keys and bytes under a prefix. Like Top and HeatMap, it needs no quorum,
 	// and names the servers that do not answer. InvalidArgument: a field is above its limit.
 	Usage(ctx context.Context, in *UsageRequest, opts ...grpc.CallOption) (*UsageResponse, error)
@@ -423,6 +431,29 @@ func (c *adminClient) CheckRanges(ctx context.Context, in *CheckRangesRequest, o
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Admin_CheckRangesClient = grpc.ServerStreamingClient[CheckRangesResponse]
 
+func (c *adminClient) PlanRangeRecovery(ctx context.Context, in *PlanRangeRecoveryRequest, opts ...grpc.CallOption) (*RangeRecovery, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RangeRecovery)
+	err := c.cc.Invoke(ctx, Admin_PlanRangeRecovery_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) RecoverRange(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[RecoverRangeRequest, RangeRecovery], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[2], Admin_RecoverRange_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[RecoverRangeRequest, RangeRecovery]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Admin_RecoverRangeClient = grpc.ClientStreamingClient[RecoverRangeRequest, RangeRecovery]
+
 func (c *adminClient) Usage(ctx context.Context, in *UsageRequest, opts ...grpc.CallOption) (*UsageResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(UsageResponse)
@@ -565,6 +596,12 @@ type AdminServer interface {
 	// CheckRanges compares the replicas of ranges by hash, and has corrupt ones replaced. It ends
 	// with its stream. NotFound: no such range.
 	CheckRanges(*CheckRangesRequest, grpc.ServerStreamingServer[CheckRangesResponse]) error
+	// PlanRangeRecovery says what RecoverRange would do and lose. NotFound: no such range. FailedPrecondition: the
+	// range has a quorum, the cluster is read-only, or its version is below 8.
+	PlanRangeRecovery(context.Context, *PlanRangeRecoveryRequest) (*RangeRecovery, error)
+	// RecoverRange replaces a range that has lost its quorum, and answers when the new one serves. It also
+	// fails with FailedPrecondition for a risk that was not accepted. Repeating it completes an interrupted call.
+	RecoverRange(grpc.ClientStreamingServer[RecoverRangeRequest, RangeRecovery]) error
 	// Usage returns the keys and bytes under a prefix. Like Top and HeatMap, it needs no quorum,
 	// and names the servers that do not answer. InvalidArgument: a field is above its limit.
 	Usage(context.Context, *UsageRequest) (*UsageResponse, error)
@@ -666,6 +703,12 @@ func (UnimplementedAdminServer) ListRules(context.Context, *ListRulesRequest) (*
 }
 func (UnimplementedAdminServer) CheckRanges(*CheckRangesRequest, grpc.ServerStreamingServer[CheckRangesResponse]) error {
 	return status.Error(codes.Unimplemented, "method CheckRanges not implemented")
+}
+func (UnimplementedAdminServer) PlanRangeRecovery(context.Context, *PlanRangeRecoveryRequest) (*RangeRecovery, error) {
+	return nil, status.Error(codes.Unimplemented, "method PlanRangeRecovery not implemented")
+}
+func (UnimplementedAdminServer) RecoverRange(grpc.ClientStreamingServer[RecoverRangeRequest, RangeRecovery]) error {
+	return status.Error(codes.Unimplemented, "method RecoverRange not implemented")
 }
 func (UnimplementedAdminServer) Usage(context.Context, *UsageRequest) (*UsageResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Usage not implemented")
@@ -1145,6 +1188,31 @@ func _Admin_CheckRanges_Handler(srv interface{}, stream grpc.ServerStream) error
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Admin_CheckRangesServer = grpc.ServerStreamingServer[CheckRangesResponse]
 
+func _Admin_PlanRangeRecovery_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PlanRangeRecoveryRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).PlanRangeRecovery(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_PlanRangeRecovery_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).PlanRangeRecovery(ctx, req.(*PlanRangeRecoveryRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_RecoverRange_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(AdminServer).RecoverRange(&grpc.GenericServerStream[RecoverRangeRequest, RangeRecovery]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Admin_RecoverRangeServer = grpc.ClientStreamingServer[RecoverRangeRequest, RangeRecovery]
+
 func _Admin_Usage_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(UsageRequest)
 	if err := dec(in); err != nil {
@@ -1371,6 +1439,10 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _Admin_ListRules_Handler,
 		},
 		{
+			MethodName: "PlanRangeRecovery",
+			Handler:    _Admin_PlanRangeRecovery_Handler,
+		},
+		{
 			MethodName: "Usage",
 			Handler:    _Admin_Usage_Handler,
 		},
@@ -1409,6 +1481,11 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 			StreamName:    "CheckRanges",
 			Handler:       _Admin_CheckRanges_Handler,
 			ServerStreams: true,
+		},
+		{
+			StreamName:    "RecoverRange",
+			Handler:       _Admin_RecoverRange_Handler,
+			ClientStreams: true,
 		},
 	},
 	Metadata: "proto/adminpb/admin.proto",

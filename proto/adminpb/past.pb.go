@@ -29,7 +29,10 @@ type DescribePastRequest struct {
 	// first_dated is the lowest revision whose marks are wanted.
 	FirstDated int64 `protobuf:"varint,3,opt,name=first_dated,json=firstDated,proto3" json:"first_dated,omitempty"`
 	// provenance asks for that field of the response.
-	Provenance    bool `protobuf:"varint,20,opt,name=provenance,proto3" json:"provenance,omitempty"`
+	Provenance bool `protobuf:"varint,20,opt,name=provenance,proto3" json:"provenance,omitempty"`
+	// without_keys describes only the cluster, so that no range has to answer. It is for root, and leaves out
+	// oldest_state, oldest_change and provenance.
+	WithoutKeys   bool `protobuf:"varint,21,opt,name=without_keys,json=withoutKeys,proto3" json:"without_keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -88,6 +91,13 @@ func (x *DescribePastRequest) GetFirstDated() int64 {
 func (x *DescribePastRequest) GetProvenance() bool {
 	if x != nil {
 		return x.Provenance
+	}
+	return false
+}
+
+func (x *DescribePastRequest) GetWithoutKeys() bool {
+	if x != nil {
+		return x.WithoutKeys
 	}
 	return false
 }
@@ -581,7 +591,7 @@ var File_proto_adminpb_past_proto protoreflect.FileDescriptor
 
 const file_proto_adminpb_past_proto_rawDesc = "" +
 	"\n" +
-	"\x18proto/adminpb/past.proto\x12\x0ehawser.adminpb\"\x85\x01\n" +
+	"\x18proto/adminpb/past.proto\x12\x0ehawser.adminpb\"\xa8\x01\n" +
 	"\x13DescribePastRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x1b\n" +
 	"\trange_end\x18\x02 \x01(\fR\brangeEnd\x12\x1f\n" +
@@ -589,7 +599,8 @@ const file_proto_adminpb_past_proto_rawDesc = "" +
 	"firstDated\x12\x1e\n" +
 	"\n" +
 	"provenance\x18\x14 \x01(\bR\n" +
-	"provenance\"\x8f\x03\n" +
+	"provenance\x12!\n" +
+	"\fwithout_keys\x18\x15 \x01(\bR\vwithoutKeys\"\x8f\x03\n" +
 	"\x14DescribePastResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x1a\n" +

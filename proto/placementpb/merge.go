@@ -11,6 +11,7 @@ import (
 func MergedDescriptor(left, right *rangepb.RangeDescriptor) *rangepb.RangeDescriptor {
 	merged := proto.CloneOf(left)
 	merged.End, merged.Epoch = right.End, max(left.Epoch, right.Epoch)+1
+	merged.Lost = left.Lost.Hull(right.Lost)
 	return merged
 }
 

@@ -702,7 +702,7 @@ var File_proto_placementpb_nodes_proto protoreflect.FileDescriptor
 
 const file_proto_placementpb_nodes_proto_rawDesc = "" +
 	"\n" +
-	"\x1dproto/placementpb/nodes.proto\x12\x12hawser.placementpb\x1a$proto/placementpb/availability.proto\x1a\x1dproto/placementpb/check.proto\x1a\x1fproto/placementpb/figures.proto\x1a\x1cproto/placementpb/load.proto\x1a!proto/placementpb/placement.proto\x1a proto/placementpb/planning.proto\x1a\x1fproto/placementpb/proxies.proto\x1a\x19proto/rangepb/range.proto\"\xd3\x01\n" +
+	"\x1dproto/placementpb/nodes.proto\x12\x12hawser.placementpb\x1a$proto/placementpb/availability.proto\x1a\x1dproto/placementpb/check.proto\x1a\x1fproto/placementpb/figures.proto\x1a\x1cproto/placementpb/load.proto\x1a!proto/placementpb/placement.proto\x1a proto/placementpb/planning.proto\x1a\x1fproto/placementpb/proxies.proto\x1a proto/placementpb/recovery.proto\x1a\x19proto/rangepb/range.proto\"\xd3\x01\n" +
 	"\x10IntroduceRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x17\n" +
@@ -771,13 +771,14 @@ const file_proto_placementpb_nodes_proto_rawDesc = "" +
 	"\tcompacted\x18\x03 \x01(\x03R\tcompacted\"H\n" +
 	"\x16CompactionHashResponse\x12\x12\n" +
 	"\x04hash\x18\x01 \x01(\rR\x04hash\x12\x1a\n" +
-	"\bprevious\x18\x02 \x01(\x03R\bprevious2\x92\x05\n" +
+	"\bprevious\x18\x02 \x01(\x03R\bprevious2\xe3\x05\n" +
 	"\x05Nodes\x12X\n" +
 	"\tIntroduce\x12$.hawser.placementpb.IntroduceRequest\x1a%.hawser.placementpb.IntroduceResponse\x12E\n" +
 	"\x04Load\x12\x1f.hawser.placementpb.LoadRequest\x1a\x1c.hawser.placementpb.NodeLoad\x12g\n" +
 	"\x0eReplicaFigures\x12).hawser.placementpb.ReplicaFiguresRequest\x1a*.hawser.placementpb.ReplicaFiguresResponse\x12^\n" +
 	"\vHashReplica\x12&.hawser.placementpb.HashReplicaRequest\x1a'.hawser.placementpb.HashReplicaResponse\x12^\n" +
-	"\vMarkCorrupt\x12&.hawser.placementpb.MarkCorruptRequest\x1a'.hawser.placementpb.MarkCorruptResponse\x12V\n" +
+	"\vMarkCorrupt\x12&.hawser.placementpb.MarkCorruptRequest\x1a'.hawser.placementpb.MarkCorruptResponse\x12O\n" +
+	"\aRecover\x12 .hawser.placementpb.RecoveryCall\x1a\".hawser.placementpb.RecoveryAnswer\x12V\n" +
 	"\bDiscover\x12#.hawser.placementpb.DiscoverRequest\x1a%.hawser.placementpb.MemberDescription\x12g\n" +
 	"\x0eCompactionHash\x12).hawser.placementpb.CompactionHashRequest\x1a*.hawser.placementpb.CompactionHashResponseB/Z-github.com/hawser-kv/hawser/proto/placementpbb\x06proto3"
 
@@ -813,10 +814,12 @@ var file_proto_placementpb_nodes_proto_goTypes = []any{
 	(*ReplicaFiguresRequest)(nil),   // 15: hawser.placementpb.ReplicaFiguresRequest
 	(*HashReplicaRequest)(nil),      // 16: hawser.placementpb.HashReplicaRequest
 	(*MarkCorruptRequest)(nil),      // 17: hawser.placementpb.MarkCorruptRequest
-	(*ReplicaFiguresResponse)(nil),  // 18: hawser.placementpb.ReplicaFiguresResponse
-	(*HashReplicaResponse)(nil),     // 19: hawser.placementpb.HashReplicaResponse
-	(*MarkCorruptResponse)(nil),     // 20: hawser.placementpb.MarkCorruptResponse
-	(*MemberDescription)(nil),       // 21: hawser.placementpb.MemberDescription
+	(*RecoveryCall)(nil),            // 18: hawser.placementpb.RecoveryCall
+	(*ReplicaFiguresResponse)(nil),  // 19: hawser.placementpb.ReplicaFiguresResponse
+	(*HashReplicaResponse)(nil),     // 20: hawser.placementpb.HashReplicaResponse
+	(*MarkCorruptResponse)(nil),     // 21: hawser.placementpb.MarkCorruptResponse
+	(*RecoveryAnswer)(nil),          // 22: hawser.placementpb.RecoveryAnswer
+	(*MemberDescription)(nil),       // 23: hawser.placementpb.MemberDescription
 }
 var file_proto_placementpb_nodes_proto_depIdxs = []int32{
 	8,  // 0: hawser.placementpb.IntroduceRequest.members:type_name -> hawser.placementpb.NodeList
@@ -833,17 +836,19 @@ var file_proto_placementpb_nodes_proto_depIdxs = []int32{
 	15, // 11: hawser.placementpb.Nodes.ReplicaFigures:input_type -> hawser.placementpb.ReplicaFiguresRequest
 	16, // 12: hawser.placementpb.Nodes.HashReplica:input_type -> hawser.placementpb.HashReplicaRequest
 	17, // 13: hawser.placementpb.Nodes.MarkCorrupt:input_type -> hawser.placementpb.MarkCorruptRequest
-	2,  // 14: hawser.placementpb.Nodes.Discover:input_type -> hawser.placementpb.DiscoverRequest
-	6,  // 15: hawser.placementpb.Nodes.CompactionHash:input_type -> hawser.placementpb.CompactionHashRequest
-	1,  // 16: hawser.placementpb.Nodes.Introduce:output_type -> hawser.placementpb.IntroduceResponse
-	4,  // 17: hawser.placementpb.Nodes.Load:output_type -> hawser.placementpb.NodeLoad
-	18, // 18: hawser.placementpb.Nodes.ReplicaFigures:output_type -> hawser.placementpb.ReplicaFiguresResponse
-	19, // 19: hawser.placementpb.Nodes.HashReplica:output_type -> hawser.placementpb.HashReplicaResponse
-	20, // 20: hawser.placementpb.Nodes.MarkCorrupt:output_type -> hawser.placementpb.MarkCorruptResponse
-	21, // 21: hawser.placementpb.Nodes.Discover:output_type -> hawser.placementpb.MemberDescription
-	7,  // 22: hawser.placementpb.Nodes.CompactionHash:output_type -> hawser.placementpb.CompactionHashResponse
-	16, // [16:23] is the sub-list for method output_type
-	9,  // [9:16] is the sub-list for method input_type
+	18, // 14: hawser.placementpb.Nodes.Recover:input_type -> hawser.placementpb.RecoveryCall
+	2,  // 15: hawser.placementpb.Nodes.Discover:input_type -> hawser.placementpb.DiscoverRequest
+	6,  // 16: hawser.placementpb.Nodes.CompactionHash:input_type -> hawser.placementpb.CompactionHashRequest
+	1,  // 17: hawser.placementpb.Nodes.Introduce:output_type -> hawser.placementpb.IntroduceResponse
+	4,  // 18: hawser.placementpb.Nodes.Load:output_type -> hawser.placementpb.NodeLoad
+	19, // 19: hawser.placementpb.Nodes.ReplicaFigures:output_type -> hawser.placementpb.ReplicaFiguresResponse
+	20, // 20: hawser.placementpb.Nodes.HashReplica:output_type -> hawser.placementpb.HashReplicaResponse
+	21, // 21: hawser.placementpb.Nodes.MarkCorrupt:output_type -> hawser.placementpb.MarkCorruptResponse
+	22, // 22: hawser.placementpb.Nodes.Recover:output_type -> hawser.placementpb.RecoveryAnswer
+	23, // 23: hawser.placementpb.Nodes.Discover:output_type -> hawser.placementpb.MemberDescription
+	7,  // 24: hawser.placementpb.Nodes.CompactionHash:output_type -> hawser.placementpb.CompactionHashResponse
+	17, // [17:25] is the sub-list for method output_type
+	9,  // [9:17] is the sub-list for method input_type
 	9,  // [9:9] is the sub-list for extension type_name
 	9,  // [9:9] is the sub-list for extension extendee
 	0,  // [0:9] is the sub-list for field type_name
@@ -861,6 +866,7 @@ func file_proto_placementpb_nodes_proto_init() {
 	file_proto_placementpb_placement_proto_init()
 	file_proto_placementpb_planning_proto_init()
 	file_proto_placementpb_proxies_proto_init()
+	file_proto_placementpb_recovery_proto_init()
 	file_proto_placementpb_nodes_proto_msgTypes[4].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -26,6 +26,7 @@ const (
 	Nodes_ReplicaFigures_FullMethodName = "/hawser.placementpb.Nodes/ReplicaFigures"
 	Nodes_HashReplica_FullMethodName    = "/hawser.placementpb.Nodes/HashReplica"
 	Nodes_MarkCorrupt_FullMethodName    = "/hawser.placementpb.Nodes/MarkCorrupt"
+	Nodes_Recover_FullMethodName        = "/hawser.placementpb.Nodes/Recover"
 	Nodes_Discover_FullMethodName       = "/hawser.placementpb.Nodes/Discover"
 	Nodes_CompactionHash_FullMethodName = "/hawser.placementpb.Nodes/CompactionHash"
 )
@@ -48,6 +49,8 @@ type NodesClient interface {
 	HashReplica(ctx context.Context, in *HashReplicaRequest, opts ...grpc.CallOption) (*HashReplicaResponse, error)
 	// MarkCorrupt stops a replica that differs from a majority, so that it is replaced.
 	MarkCorrupt(ctx context.Context, in *MarkCorruptRequest, opts ...grpc.CallOption) (*MarkCorruptResponse, error)
+	// Recover takes one step in the recovery of a range (R21).
+	Recover(ctx context.Context, in *RecoveryCall, opts ...grpc.CallOption) (*RecoveryAnswer, error)
 	// Discover tells a node without data which cluster this is and who its members are.
 	Discover(ctx context.Context, in *DiscoverRequest, opts ...grpc.CallOption) (*MemberDescription, error)
 	// CompactionHash returns the hash that the node took before the compaction at a revision.
@@ -113,6 +116,16 @@ func (c *nodesClient) MarkCorrupt(ctx context.Context, in *MarkCorruptRequest, o
 	return out, nil
 }
 
+func (c *nodesClient) Recover(ctx context.Context, in *RecoveryCall, opts ...grpc.CallOption) (*RecoveryAnswer, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RecoveryAnswer)
+	err := c.cc.Invoke(ctx, Nodes_Recover_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *nodesClient) Discover(ctx context.Context, in *DiscoverRequest, opts ...grpc.CallOption) (*MemberDescription, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(MemberDescription)
@@ -151,6 +164,8 @@ type NodesServer interface {
 	HashReplica(context.Context, *HashReplicaRequest) (*HashReplicaResponse, error)
 	// MarkCorrupt stops a replica that differs from a majority, so that it is replaced.
 	MarkCorrupt(context.Context, *MarkCorruptRequest) (*MarkCorruptResponse, error)
+	// Recover takes one step in the recovery of a range (R21).
+	Recover(context.Context, *RecoveryCall) (*RecoveryAnswer, error)
 	// Discover tells a node without data which cluster this is and who its members are.
 	Discover(context.Context, *DiscoverRequest) (*MemberDescription, error)
 	// CompactionHash returns the hash that the node took before the compaction at a revision.
@@ -180,6 +195,9 @@ func (UnimplementedNodesServer) HashReplica(context.Context, *HashReplicaRequest
 }
 func (UnimplementedNodesServer) MarkCorrupt(context.Context, *MarkCorruptRequest) (*MarkCorruptResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method MarkCorrupt not implemented")
+}
+func (UnimplementedNodesServer) Recover(context.Context, *RecoveryCall) (*RecoveryAnswer, error) {
+	return nil, status.Error(codes.Unimplemented, "method Recover not implemented")
 }
 func (UnimplementedNodesServer) Discover(context.Context, *DiscoverRequest) (*MemberDescription, error) {
 	return nil, status.Error(codes.Unimplemented, "method Discover not implemented")
@@ -298,6 +316,24 @@ func _Nodes_MarkCorrupt_Handler(srv interface{}, ctx context.Context, dec func(i
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Nodes_Recover_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RecoveryCall)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NodesServer).Recover(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Nodes_Recover_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NodesServer).Recover(ctx, req.(*RecoveryCall))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Nodes_Discover_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(DiscoverRequest)
 	if err := dec(in); err != nil {
@@ -360,6 +396,10 @@ var Nodes_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "MarkCorrupt",
 			Handler:    _Nodes_MarkCorrupt_Handler,
+		},
+		{
+			MethodName: "Recover",
+			Handler:    _Nodes_Recover_Handler,
 		},
 		{
 			MethodName: "Discover",

@@ -2333,7 +2333,7 @@ type Cut struct {
 	Marks    []*Mark                `protobuf:"bytes,2,rep,name=marks,proto3" json:"marks,omitempty"`
 	// descriptors are new or changed ranges, in the directory's order of change.
 	Descriptors []*rangepb.RangeDescriptor `protobuf:"bytes,3,rep,name=descriptors,proto3" json:"descriptors,omitempty"`
-	// removed ranges (merge).
+	// removed ranges were merged away, or replaced by a recovery.
 	Removed []uint64 `protobuf:"varint,4,rep,packed,name=removed,proto3" json:"removed,omitempty"`
 	// compacted is the compacted revision.
 	Compacted int64 `protobuf:"varint,5,opt,name=compacted,proto3" json:"compacted,omitempty"`
@@ -2374,7 +2374,9 @@ type Cut struct {
 	// follow comes with the first cut, if there is one, and after each change.
 	Follow *FollowState `protobuf:"bytes,160,opt,name=follow,proto3" json:"follow,omitempty"`
 	// moves, in a first cut, are the follow states of tenants. Later ones come in auth_changes.
-	Moves         []*FollowState `protobuf:"bytes,41,rep,name=moves,proto3" json:"moves,omitempty"`
+	Moves []*FollowState `protobuf:"bytes,41,rep,name=moves,proto3" json:"moves,omitempty"`
+	// recoveries come with the first cut, if there are any, and with each new one (R21).
+	Recoveries    *Recoveries `protobuf:"bytes,42,opt,name=recoveries,proto3" json:"recoveries,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2559,6 +2561,13 @@ func (x *Cut) GetFollow() *FollowState {
 func (x *Cut) GetMoves() []*FollowState {
 	if x != nil {
 		return x.Moves
+	}
+	return nil
+}
+
+func (x *Cut) GetRecoveries() *Recoveries {
+	if x != nil {
+		return x.Recoveries
 	}
 	return nil
 }
@@ -6950,7 +6959,10 @@ type PlacementResult struct {
 	// explanations answer ACTION_EXPLAIN, in sentences.
 	Explanations []string `protobuf:"bytes,12,rep,name=explanations,proto3" json:"explanations,omitempty"`
 	// pinned_ranges answer ACTION_LIST_PINS.
-	PinnedRanges  []uint64 `protobuf:"varint,31,rep,packed,name=pinned_ranges,json=pinnedRanges,proto3" json:"pinned_ranges,omitempty"`
+	PinnedRanges []uint64 `protobuf:"varint,31,rep,packed,name=pinned_ranges,json=pinnedRanges,proto3" json:"pinned_ranges,omitempty"`
+	// ledgers answers ACTION_LEDGERS, and recovery ACTION_RECOVER.
+	Ledgers       *Ledgers  `protobuf:"bytes,40,opt,name=ledgers,proto3" json:"ledgers,omitempty"`
+	Recovery      *Recovery `protobuf:"bytes,41,opt,name=recovery,proto3" json:"recovery,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7065,6 +7077,20 @@ func (x *PlacementResult) GetExplanations() []string {
 func (x *PlacementResult) GetPinnedRanges() []uint64 {
 	if x != nil {
 		return x.PinnedRanges
+	}
+	return nil
+}
+
+func (x *PlacementResult) GetLedgers() *Ledgers {
+	if x != nil {
+		return x.Ledgers
+	}
+	return nil
+}
+
+func (x *PlacementResult) GetRecovery() *Recovery {
+	if x != nil {
+		return x.Recovery
 	}
 	return nil
 }
@@ -8913,6 +8939,7 @@ type MetaCommand struct {
 	//	*MetaCommand_ChangeReplicas
 	//	*MetaCommand_Merge
 	//	*MetaCommand_PinBoundary
+	//	*MetaCommand_Recovery
 	//	*MetaCommand_FastRanges
 	//	*MetaCommand_Timeline
 	//	*MetaCommand_Times
@@ -9157,6 +9184,15 @@ func (x *MetaCommand) GetPinBoundary() *PinBoundary {
 	return nil
 }
 
+func (x *MetaCommand) GetRecovery() *Recovery {
+	if x != nil {
+		if x, ok := x.Command.(*MetaCommand_Recovery); ok {
+			return x.Recovery
+		}
+	}
+	return nil
+}
+
 func (x *MetaCommand) GetFastRanges() *FastRanges {
 	if x != nil {
 		if x, ok := x.Command.(*MetaCommand_FastRanges); ok {
@@ -9314,6 +9350,10 @@ type MetaCommand_PinBoundary struct {
 	PinBoundary *PinBoundary `protobuf:"bytes,91,opt,name=pin_boundary,json=pinBoundary,proto3,oneof"`
 }
 
+type MetaCommand_Recovery struct {
+	Recovery *Recovery `protobuf:"bytes,92,opt,name=recovery,proto3,oneof"`
+}
+
 type MetaCommand_FastRanges struct {
 	FastRanges *FastRanges `protobuf:"bytes,120,opt,name=fast_ranges,json=fastRanges,proto3,oneof"`
 }
@@ -9385,6 +9425,8 @@ func (*MetaCommand_ChangeReplicas) isMetaCommand_Command() {}
 func (*MetaCommand_Merge) isMetaCommand_Command() {}
 
 func (*MetaCommand_PinBoundary) isMetaCommand_Command() {}
+
+func (*MetaCommand_Recovery) isMetaCommand_Command() {}
 
 func (*MetaCommand_FastRanges) isMetaCommand_Command() {}
 
@@ -10655,7 +10697,7 @@ var File_proto_placementpb_placement_proto protoreflect.FileDescriptor
 
 const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\n" +
-	"!proto/placementpb/placement.proto\x12\x12hawser.placementpb\x1a\x1eproto/placementpb/backup.proto\x1a\x1dproto/placementpb/clock.proto\x1a$proto/placementpb/confirmation.proto\x1a\x1eproto/placementpb/follow.proto\x1a!proto/placementpb/heartbeat.proto\x1a\x1fproto/placementpb/history.proto\x1a\x1cproto/placementpb/hold.proto\x1a\x1dproto/placementpb/merge.proto\x1a proto/placementpb/planning.proto\x1a\x1eproto/placementpb/policy.proto\x1a\x1dproto/placementpb/rules.proto\x1a\x1eproto/placementpb/tenant.proto\x1a\x1fproto/placementpb/version.proto\x1a\x19proto/rangepb/range.proto\"\xe6\x13\n" +
+	"!proto/placementpb/placement.proto\x12\x12hawser.placementpb\x1a\x1eproto/placementpb/backup.proto\x1a\x1dproto/placementpb/clock.proto\x1a$proto/placementpb/confirmation.proto\x1a\x1eproto/placementpb/follow.proto\x1a!proto/placementpb/heartbeat.proto\x1a\x1fproto/placementpb/history.proto\x1a\x1cproto/placementpb/hold.proto\x1a\x1dproto/placementpb/merge.proto\x1a proto/placementpb/planning.proto\x1a\x1eproto/placementpb/policy.proto\x1a proto/placementpb/recovery.proto\x1a\x1dproto/placementpb/rules.proto\x1a\x1eproto/placementpb/tenant.proto\x1a\x1fproto/placementpb/version.proto\x1a\x19proto/rangepb/range.proto\"\xe6\x13\n" +
 	"\vToSequencer\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x17\n" +
@@ -10782,7 +10824,7 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\vmax_version\x18\x14 \x01(\rR\n" +
 	"maxVersion\x12%\n" +
 	"\x0estored_version\x18\x15 \x01(\rR\rstoredVersion\x12\x14\n" +
-	"\x05epoch\x18\x16 \x01(\x04R\x05epoch\"\xbc\b\n" +
+	"\x05epoch\x18\x16 \x01(\x04R\x05epoch\"\xfc\b\n" +
 	"\x03Cut\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x03R\brevision\x12.\n" +
 	"\x05marks\x18\x02 \x03(\v2\x18.hawser.placementpb.MarkR\x05marks\x12A\n" +
@@ -10806,7 +10848,10 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x06policy\x18\x82\x01 \x01(\v2\x1a.hawser.placementpb.PolicyR\x06policy\x122\n" +
 	"\x06floors\x18\xaa\x01 \x03(\v2\x19.hawser.placementpb.FloorR\x06floors\x128\n" +
 	"\x06follow\x18\xa0\x01 \x01(\v2\x1f.hawser.placementpb.FollowStateR\x06follow\x125\n" +
-	"\x05moves\x18) \x03(\v2\x1f.hawser.placementpb.FollowStateR\x05moves\"=\n" +
+	"\x05moves\x18) \x03(\v2\x1f.hawser.placementpb.FollowStateR\x05moves\x12>\n" +
+	"\n" +
+	"recoveries\x18* \x01(\v2\x1e.hawser.placementpb.RecoveriesR\n" +
+	"recoveries\"=\n" +
 	"\x04Mark\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x03R\brevision\"=\n" +
@@ -11130,7 +11175,7 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x06policy\x18\x02 \x01(\v2\x1a.hawser.placementpb.PolicyR\x06policy\x12\x1e\n" +
 	"\n" +
 	"boundaries\x18\x03 \x03(\fR\n" +
-	"boundaries\"\xad\x04\n" +
+	"boundaries\"\x9e\x05\n" +
 	"\x0fPlacementResult\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x18\n" +
 	"\arefused\x18\x02 \x01(\bR\arefused\x129\n" +
@@ -11144,7 +11189,9 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	" \x01(\v2\x1b.hawser.placementpb.PreviewR\apreview\x12.\n" +
 	"\x05risks\x18\v \x03(\v2\x18.hawser.placementpb.RiskR\x05risks\x12\"\n" +
 	"\fexplanations\x18\f \x03(\tR\fexplanations\x12#\n" +
-	"\rpinned_ranges\x18\x1f \x03(\x04R\fpinnedRangesJ\x04\b\x04\x10\x05\"\xb0\x03\n" +
+	"\rpinned_ranges\x18\x1f \x03(\x04R\fpinnedRanges\x125\n" +
+	"\aledgers\x18( \x01(\v2\x1b.hawser.placementpb.LedgersR\aledgers\x128\n" +
+	"\brecovery\x18) \x01(\v2\x1c.hawser.placementpb.RecoveryR\brecoveryJ\x04\b\x04\x10\x05\"\xb0\x03\n" +
 	"\rMemberRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12@\n" +
 	"\x06action\x18\x02 \x01(\x0e2(.hawser.placementpb.MemberRequest.ActionR\x06action\x12\x17\n" +
@@ -11303,7 +11350,7 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"dropLeases\x124\n" +
 	"\x04auth\x18\x06 \x01(\v2 .hawser.placementpb.AuthSnapshotR\x04auth\x12\x18\n" +
 	"\acompact\x18\a \x01(\x03R\acompact\x12>\n" +
-	"\rformer_floors\x182 \x03(\v2\x19.hawser.placementpb.FloorR\fformerFloors\"\xd2\x0e\n" +
+	"\rformer_floors\x182 \x03(\v2\x19.hawser.placementpb.FloorR\fformerFloors\"\x8e\x0f\n" +
 	"\vMetaCommand\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12=\n" +
@@ -11330,7 +11377,8 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x0echange_members\x18F \x01(\v2\x1c.hawser.placementpb.NodeListH\x00R\rchangeMembers\x12M\n" +
 	"\x0fchange_replicas\x18G \x01(\v2\".hawser.placementpb.ChangeReplicasH\x00R\x0echangeReplicas\x121\n" +
 	"\x05merge\x18Z \x01(\v2\x19.hawser.placementpb.MergeH\x00R\x05merge\x12D\n" +
-	"\fpin_boundary\x18[ \x01(\v2\x1f.hawser.placementpb.PinBoundaryH\x00R\vpinBoundary\x12A\n" +
+	"\fpin_boundary\x18[ \x01(\v2\x1f.hawser.placementpb.PinBoundaryH\x00R\vpinBoundary\x12:\n" +
+	"\brecovery\x18\\ \x01(\v2\x1c.hawser.placementpb.RecoveryH\x00R\brecovery\x12A\n" +
 	"\vfast_ranges\x18x \x01(\v2\x1e.hawser.placementpb.FastRangesH\x00R\n" +
 	"fastRanges\x12:\n" +
 	"\btimeline\x18< \x01(\v2\x1c.hawser.placementpb.TimelineH\x00R\btimeline\x129\n" +
@@ -11669,25 +11717,28 @@ var file_proto_placementpb_placement_proto_goTypes = []any{
 	(*Policy)(nil),                  // 144: hawser.placementpb.Policy
 	(*Floor)(nil),                   // 145: hawser.placementpb.Floor
 	(*FollowState)(nil),             // 146: hawser.placementpb.FollowState
-	(*Merge)(nil),                   // 147: hawser.placementpb.Merge
-	(*RaiseFloors)(nil),             // 148: hawser.placementpb.RaiseFloors
-	(*UpgradeBlocker)(nil),          // 149: hawser.placementpb.UpgradeBlocker
-	(*TenantChange)(nil),            // 150: hawser.placementpb.TenantChange
-	(*Tenant)(nil),                  // 151: hawser.placementpb.Tenant
-	(*Label)(nil),                   // 152: hawser.placementpb.Label
-	(*Settings)(nil),                // 153: hawser.placementpb.Settings
-	(PlacementOutcome)(0),           // 154: hawser.placementpb.PlacementOutcome
-	(*PlacementJob)(nil),            // 155: hawser.placementpb.PlacementJob
-	(*PlacementStatus)(nil),         // 156: hawser.placementpb.PlacementStatus
-	(*Preview)(nil),                 // 157: hawser.placementpb.Preview
-	(*Risk)(nil),                    // 158: hawser.placementpb.Risk
-	(*rangepb.ReplicaChange)(nil),   // 159: hawser.rangepb.ReplicaChange
-	(*rangepb.ReplicaProgress)(nil), // 160: hawser.rangepb.ReplicaProgress
-	(*FollowChange)(nil),            // 161: hawser.placementpb.FollowChange
-	(*PinBoundary)(nil),             // 162: hawser.placementpb.PinBoundary
-	(*FastRanges)(nil),              // 163: hawser.placementpb.FastRanges
-	(*RevisionTimes)(nil),           // 164: hawser.placementpb.RevisionTimes
-	(*PolicyChange)(nil),            // 165: hawser.placementpb.PolicyChange
+	(*Recoveries)(nil),              // 147: hawser.placementpb.Recoveries
+	(*Merge)(nil),                   // 148: hawser.placementpb.Merge
+	(*RaiseFloors)(nil),             // 149: hawser.placementpb.RaiseFloors
+	(*UpgradeBlocker)(nil),          // 150: hawser.placementpb.UpgradeBlocker
+	(*TenantChange)(nil),            // 151: hawser.placementpb.TenantChange
+	(*Tenant)(nil),                  // 152: hawser.placementpb.Tenant
+	(*Label)(nil),                   // 153: hawser.placementpb.Label
+	(*Settings)(nil),                // 154: hawser.placementpb.Settings
+	(PlacementOutcome)(0),           // 155: hawser.placementpb.PlacementOutcome
+	(*PlacementJob)(nil),            // 156: hawser.placementpb.PlacementJob
+	(*PlacementStatus)(nil),         // 157: hawser.placementpb.PlacementStatus
+	(*Preview)(nil),                 // 158: hawser.placementpb.Preview
+	(*Risk)(nil),                    // 159: hawser.placementpb.Risk
+	(*Ledgers)(nil),                 // 160: hawser.placementpb.Ledgers
+	(*Recovery)(nil),                // 161: hawser.placementpb.Recovery
+	(*rangepb.ReplicaChange)(nil),   // 162: hawser.rangepb.ReplicaChange
+	(*rangepb.ReplicaProgress)(nil), // 163: hawser.rangepb.ReplicaProgress
+	(*FollowChange)(nil),            // 164: hawser.placementpb.FollowChange
+	(*PinBoundary)(nil),             // 165: hawser.placementpb.PinBoundary
+	(*FastRanges)(nil),              // 166: hawser.placementpb.FastRanges
+	(*RevisionTimes)(nil),           // 167: hawser.placementpb.RevisionTimes
+	(*PolicyChange)(nil),            // 168: hawser.placementpb.PolicyChange
 }
 var file_proto_placementpb_placement_proto_depIdxs = []int32{
 	123, // 0: hawser.placementpb.ToSequencer.clock:type_name -> hawser.placementpb.ClockReading
@@ -11776,166 +11827,170 @@ var file_proto_placementpb_placement_proto_depIdxs = []int32{
 	145, // 83: hawser.placementpb.Cut.floors:type_name -> hawser.placementpb.Floor
 	146, // 84: hawser.placementpb.Cut.follow:type_name -> hawser.placementpb.FollowState
 	146, // 85: hawser.placementpb.Cut.moves:type_name -> hawser.placementpb.FollowState
-	32,  // 86: hawser.placementpb.Registered.decided:type_name -> hawser.placementpb.Decided
-	0,   // 87: hawser.placementpb.Grant.reason:type_name -> hawser.placementpb.RefusalReason
-	23,  // 88: hawser.placementpb.Grant.refusals:type_name -> hawser.placementpb.WriteRefusal
-	0,   // 89: hawser.placementpb.WriteRefusal.reason:type_name -> hawser.placementpb.RefusalReason
-	18,  // 90: hawser.placementpb.Query.ranges:type_name -> hawser.placementpb.RangeEpoch
-	0,   // 91: hawser.placementpb.QueryAnswer.reason:type_name -> hawser.placementpb.RefusalReason
-	139, // 92: hawser.placementpb.QueryAnswer.descriptors:type_name -> hawser.rangepb.RangeDescriptor
-	27,  // 93: hawser.placementpb.Participant.steps:type_name -> hawser.placementpb.Step
-	28,  // 94: hawser.placementpb.Step.owner:type_name -> hawser.placementpb.TxnID
-	28,  // 95: hawser.placementpb.TxnCommit.owner:type_name -> hawser.placementpb.TxnID
-	26,  // 96: hawser.placementpb.TxnCommit.participants:type_name -> hawser.placementpb.Participant
-	28,  // 97: hawser.placementpb.TxnAbort.owner:type_name -> hawser.placementpb.TxnID
-	28,  // 98: hawser.placementpb.TxnResult.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 99: hawser.placementpb.TxnResult.reason:type_name -> hawser.placementpb.RefusalReason
-	33,  // 100: hawser.placementpb.Decided.txn:type_name -> hawser.placementpb.DecidedTxn
-	34,  // 101: hawser.placementpb.Decided.split:type_name -> hawser.placementpb.DecidedSplit
-	147, // 102: hawser.placementpb.Decided.merge:type_name -> hawser.placementpb.Merge
-	28,  // 103: hawser.placementpb.DecidedTxn.owner:type_name -> hawser.placementpb.TxnID
-	27,  // 104: hawser.placementpb.DecidedTxn.steps:type_name -> hawser.placementpb.Step
-	139, // 105: hawser.placementpb.DecidedSplit.left:type_name -> hawser.rangepb.RangeDescriptor
-	139, // 106: hawser.placementpb.DecidedSplit.right:type_name -> hawser.rangepb.RangeDescriptor
-	28,  // 107: hawser.placementpb.Unlatch.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 108: hawser.placementpb.SplitResult.reason:type_name -> hawser.placementpb.RefusalReason
-	139, // 109: hawser.placementpb.SplitResult.left:type_name -> hawser.rangepb.RangeDescriptor
-	139, // 110: hawser.placementpb.SplitResult.right:type_name -> hawser.rangepb.RangeDescriptor
-	148, // 111: hawser.placementpb.CompactRequest.retention:type_name -> hawser.placementpb.RaiseFloors
-	0,   // 112: hawser.placementpb.CompactResult.reason:type_name -> hawser.placementpb.RefusalReason
-	0,   // 113: hawser.placementpb.UpgradeResult.reason:type_name -> hawser.placementpb.RefusalReason
-	149, // 114: hawser.placementpb.UpgradeResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	48,  // 115: hawser.placementpb.AuthRequest.change:type_name -> hawser.placementpb.AuthChange
-	0,   // 116: hawser.placementpb.AuthResult.reason:type_name -> hawser.placementpb.RefusalReason
-	1,   // 117: hawser.placementpb.AuthResult.refusal:type_name -> hawser.placementpb.AuthRefusal
-	49,  // 118: hawser.placementpb.AuthChange.enable:type_name -> hawser.placementpb.AuthEnable
-	50,  // 119: hawser.placementpb.AuthChange.disable:type_name -> hawser.placementpb.AuthDisable
-	51,  // 120: hawser.placementpb.AuthChange.add_user:type_name -> hawser.placementpb.AuthAddUser
-	52,  // 121: hawser.placementpb.AuthChange.delete_user:type_name -> hawser.placementpb.AuthDeleteUser
-	53,  // 122: hawser.placementpb.AuthChange.set_password:type_name -> hawser.placementpb.AuthSetPassword
-	54,  // 123: hawser.placementpb.AuthChange.grant_role:type_name -> hawser.placementpb.AuthGrantRole
-	55,  // 124: hawser.placementpb.AuthChange.revoke_role:type_name -> hawser.placementpb.AuthRevokeRole
-	56,  // 125: hawser.placementpb.AuthChange.add_role:type_name -> hawser.placementpb.AuthAddRole
-	57,  // 126: hawser.placementpb.AuthChange.delete_role:type_name -> hawser.placementpb.AuthDeleteRole
-	58,  // 127: hawser.placementpb.AuthChange.grant_permission:type_name -> hawser.placementpb.AuthGrantPermission
-	59,  // 128: hawser.placementpb.AuthChange.revoke_permission:type_name -> hawser.placementpb.AuthRevokePermission
-	150, // 129: hawser.placementpb.AuthChange.tenant:type_name -> hawser.placementpb.TenantChange
-	60,  // 130: hawser.placementpb.AuthGrantPermission.interval:type_name -> hawser.placementpb.AuthInterval
-	2,   // 131: hawser.placementpb.AuthGrantPermission.access:type_name -> hawser.placementpb.AuthAccess
-	60,  // 132: hawser.placementpb.AuthRevokePermission.interval:type_name -> hawser.placementpb.AuthInterval
-	62,  // 133: hawser.placementpb.AuthSnapshot.header:type_name -> hawser.placementpb.AuthHeader
-	65,  // 134: hawser.placementpb.AuthSnapshot.roles:type_name -> hawser.placementpb.AuthRole
-	66,  // 135: hawser.placementpb.AuthSnapshot.permissions:type_name -> hawser.placementpb.AuthPermission
-	63,  // 136: hawser.placementpb.AuthSnapshot.users:type_name -> hawser.placementpb.AuthUser
-	151, // 137: hawser.placementpb.AuthSnapshot.tenants:type_name -> hawser.placementpb.Tenant
-	75,  // 138: hawser.placementpb.AuthSnapshot.configuration:type_name -> hawser.placementpb.Configuration
-	145, // 139: hawser.placementpb.AuthSnapshot.outside_floors:type_name -> hawser.placementpb.Floor
-	64,  // 140: hawser.placementpb.AuthUser.roles:type_name -> hawser.placementpb.AuthHeldRole
-	64,  // 141: hawser.placementpb.AuthUser.read_only_roles:type_name -> hawser.placementpb.AuthHeldRole
-	60,  // 142: hawser.placementpb.AuthPermission.interval:type_name -> hawser.placementpb.AuthInterval
-	2,   // 143: hawser.placementpb.AuthPermission.access:type_name -> hawser.placementpb.AuthAccess
-	67,  // 144: hawser.placementpb.AlarmList.alarms:type_name -> hawser.placementpb.Alarm
-	4,   // 145: hawser.placementpb.AlarmRequest.action:type_name -> hawser.placementpb.AlarmAction
-	67,  // 146: hawser.placementpb.AlarmRequest.alarm:type_name -> hawser.placementpb.Alarm
-	0,   // 147: hawser.placementpb.AlarmResult.reason:type_name -> hawser.placementpb.RefusalReason
-	68,  // 148: hawser.placementpb.AlarmResult.alarms:type_name -> hawser.placementpb.AlarmList
-	67,  // 149: hawser.placementpb.AlarmChange.alarm:type_name -> hawser.placementpb.Alarm
-	5,   // 150: hawser.placementpb.Node.role:type_name -> hawser.placementpb.MemberRole
-	152, // 151: hawser.placementpb.Node.labels:type_name -> hawser.placementpb.Label
-	152, // 152: hawser.placementpb.Node.configured_labels:type_name -> hawser.placementpb.Label
-	72,  // 153: hawser.placementpb.NodeList.nodes:type_name -> hawser.placementpb.Node
-	74,  // 154: hawser.placementpb.NodeList.header:type_name -> hawser.placementpb.MembershipHeader
-	153, // 155: hawser.placementpb.MembershipHeader.settings:type_name -> hawser.placementpb.Settings
-	153, // 156: hawser.placementpb.Configuration.settings:type_name -> hawser.placementpb.Settings
-	144, // 157: hawser.placementpb.Configuration.policy:type_name -> hawser.placementpb.Policy
-	0,   // 158: hawser.placementpb.PlacementResult.reason:type_name -> hawser.placementpb.RefusalReason
-	154, // 159: hawser.placementpb.PlacementResult.outcome:type_name -> hawser.placementpb.PlacementOutcome
-	155, // 160: hawser.placementpb.PlacementResult.job:type_name -> hawser.placementpb.PlacementJob
-	155, // 161: hawser.placementpb.PlacementResult.plan:type_name -> hawser.placementpb.PlacementJob
-	156, // 162: hawser.placementpb.PlacementResult.status:type_name -> hawser.placementpb.PlacementStatus
-	157, // 163: hawser.placementpb.PlacementResult.preview:type_name -> hawser.placementpb.Preview
-	158, // 164: hawser.placementpb.PlacementResult.risks:type_name -> hawser.placementpb.Risk
-	6,   // 165: hawser.placementpb.MemberRequest.action:type_name -> hawser.placementpb.MemberRequest.Action
-	0,   // 166: hawser.placementpb.MemberResult.reason:type_name -> hawser.placementpb.RefusalReason
-	73,  // 167: hawser.placementpb.MemberResult.nodes:type_name -> hawser.placementpb.NodeList
-	79,  // 168: hawser.placementpb.MemberResult.jobs:type_name -> hawser.placementpb.Job
-	7,   // 169: hawser.placementpb.Job.kind:type_name -> hawser.placementpb.Job.Kind
-	159, // 170: hawser.placementpb.ReplicaIntent.change:type_name -> hawser.rangepb.ReplicaChange
-	80,  // 171: hawser.placementpb.ReplicaPoll.intent:type_name -> hawser.placementpb.ReplicaIntent
-	139, // 172: hawser.placementpb.ReplicaReport.desc:type_name -> hawser.rangepb.RangeDescriptor
-	160, // 173: hawser.placementpb.ReplicaReport.progress:type_name -> hawser.rangepb.ReplicaProgress
-	139, // 174: hawser.placementpb.ChangeReplicas.ended:type_name -> hawser.rangepb.RangeDescriptor
-	80,  // 175: hawser.placementpb.ChangeReplicas.begun:type_name -> hawser.placementpb.ReplicaIntent
-	72,  // 176: hawser.placementpb.NodeRegister.node:type_name -> hawser.placementpb.Node
-	0,   // 177: hawser.placementpb.NodeResult.reason:type_name -> hawser.placementpb.RefusalReason
-	73,  // 178: hawser.placementpb.NodeResult.nodes:type_name -> hawser.placementpb.NodeList
-	28,  // 179: hawser.placementpb.LeaseClose.owner:type_name -> hawser.placementpb.TxnID
-	28,  // 180: hawser.placementpb.LeaseOpen.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 181: hawser.placementpb.LeaseAnswer.reason:type_name -> hawser.placementpb.RefusalReason
-	93,  // 182: hawser.placementpb.LeaseAnswer.spans:type_name -> hawser.placementpb.LeaseSpan
-	0,   // 183: hawser.placementpb.LeaseListed.reason:type_name -> hawser.placementpb.RefusalReason
-	161, // 184: hawser.placementpb.FollowRequest.change:type_name -> hawser.placementpb.FollowChange
-	97,  // 185: hawser.placementpb.FollowRequest.ingest:type_name -> hawser.placementpb.Ingest
-	26,  // 186: hawser.placementpb.Ingest.participants:type_name -> hawser.placementpb.Participant
-	115, // 187: hawser.placementpb.Ingest.leases:type_name -> hawser.placementpb.MetaLease
-	61,  // 188: hawser.placementpb.Ingest.auth:type_name -> hawser.placementpb.AuthSnapshot
-	145, // 189: hawser.placementpb.Ingest.floors:type_name -> hawser.placementpb.Floor
-	98,  // 190: hawser.placementpb.Ingest.lease_uses:type_name -> hawser.placementpb.LeaseUse
-	0,   // 191: hawser.placementpb.FollowResult.reason:type_name -> hawser.placementpb.RefusalReason
-	146, // 192: hawser.placementpb.FollowResult.state:type_name -> hawser.placementpb.FollowState
-	146, // 193: hawser.placementpb.FollowCommand.state:type_name -> hawser.placementpb.FollowState
-	107, // 194: hawser.placementpb.FollowCommand.transaction:type_name -> hawser.placementpb.Transaction
-	115, // 195: hawser.placementpb.FollowCommand.leases:type_name -> hawser.placementpb.MetaLease
-	61,  // 196: hawser.placementpb.FollowCommand.auth:type_name -> hawser.placementpb.AuthSnapshot
-	145, // 197: hawser.placementpb.FollowCommand.former_floors:type_name -> hawser.placementpb.Floor
-	102, // 198: hawser.placementpb.MetaCommand.bootstrap:type_name -> hawser.placementpb.Bootstrap
-	103, // 199: hawser.placementpb.MetaCommand.raise_bound:type_name -> hawser.placementpb.RaiseBound
-	104, // 200: hawser.placementpb.MetaCommand.hand_over:type_name -> hawser.placementpb.HandOver
-	105, // 201: hawser.placementpb.MetaCommand.activate:type_name -> hawser.placementpb.Activate
-	106, // 202: hawser.placementpb.MetaCommand.deactivate:type_name -> hawser.placementpb.DeactivateRange
-	107, // 203: hawser.placementpb.MetaCommand.transaction:type_name -> hawser.placementpb.Transaction
-	108, // 204: hawser.placementpb.MetaCommand.split:type_name -> hawser.placementpb.Split
-	109, // 205: hawser.placementpb.MetaCommand.reported:type_name -> hawser.placementpb.Reported
-	110, // 206: hawser.placementpb.MetaCommand.compact:type_name -> hawser.placementpb.Compact
-	48,  // 207: hawser.placementpb.MetaCommand.auth:type_name -> hawser.placementpb.AuthChange
-	140, // 208: hawser.placementpb.MetaCommand.cluster_version:type_name -> hawser.placementpb.ClusterVersion
-	71,  // 209: hawser.placementpb.MetaCommand.alarm:type_name -> hawser.placementpb.AlarmChange
-	111, // 210: hawser.placementpb.MetaCommand.grant_leases:type_name -> hawser.placementpb.GrantLeases
-	112, // 211: hawser.placementpb.MetaCommand.record_leases:type_name -> hawser.placementpb.RecordLeases
-	113, // 212: hawser.placementpb.MetaCommand.checkpoint_leases:type_name -> hawser.placementpb.CheckpointLeases
-	72,  // 213: hawser.placementpb.MetaCommand.register_node:type_name -> hawser.placementpb.Node
-	73,  // 214: hawser.placementpb.MetaCommand.change_members:type_name -> hawser.placementpb.NodeList
-	83,  // 215: hawser.placementpb.MetaCommand.change_replicas:type_name -> hawser.placementpb.ChangeReplicas
-	147, // 216: hawser.placementpb.MetaCommand.merge:type_name -> hawser.placementpb.Merge
-	162, // 217: hawser.placementpb.MetaCommand.pin_boundary:type_name -> hawser.placementpb.PinBoundary
-	163, // 218: hawser.placementpb.MetaCommand.fast_ranges:type_name -> hawser.placementpb.FastRanges
-	133, // 219: hawser.placementpb.MetaCommand.timeline:type_name -> hawser.placementpb.Timeline
-	164, // 220: hawser.placementpb.MetaCommand.times:type_name -> hawser.placementpb.RevisionTimes
-	142, // 221: hawser.placementpb.MetaCommand.backup:type_name -> hawser.placementpb.BackupState
-	143, // 222: hawser.placementpb.MetaCommand.holds:type_name -> hawser.placementpb.Holds
-	165, // 223: hawser.placementpb.MetaCommand.policy:type_name -> hawser.placementpb.PolicyChange
-	100, // 224: hawser.placementpb.MetaCommand.follow:type_name -> hawser.placementpb.FollowCommand
-	148, // 225: hawser.placementpb.MetaCommand.raise_floors:type_name -> hawser.placementpb.RaiseFloors
-	139, // 226: hawser.placementpb.Bootstrap.ranges:type_name -> hawser.rangepb.RangeDescriptor
-	72,  // 227: hawser.placementpb.Bootstrap.nodes:type_name -> hawser.placementpb.Node
-	28,  // 228: hawser.placementpb.Transaction.owner:type_name -> hawser.placementpb.TxnID
-	26,  // 229: hawser.placementpb.Transaction.participants:type_name -> hawser.placementpb.Participant
-	139, // 230: hawser.placementpb.Split.left:type_name -> hawser.rangepb.RangeDescriptor
-	139, // 231: hawser.placementpb.Split.right:type_name -> hawser.rangepb.RangeDescriptor
-	109, // 232: hawser.placementpb.Reported.more:type_name -> hawser.placementpb.Reported
-	115, // 233: hawser.placementpb.GrantLeases.leases:type_name -> hawser.placementpb.MetaLease
-	116, // 234: hawser.placementpb.RecordLeases.pairs:type_name -> hawser.placementpb.MetaLeasePair
-	114, // 235: hawser.placementpb.CheckpointLeases.leases:type_name -> hawser.placementpb.LeaseCheckpoint
-	139, // 236: hawser.placementpb.MetaRange.desc:type_name -> hawser.rangepb.RangeDescriptor
-	80,  // 237: hawser.placementpb.MetaRange.intent:type_name -> hawser.placementpb.ReplicaIntent
-	122, // 238: hawser.placementpb.Founding.members:type_name -> hawser.placementpb.FoundingMember
-	73,  // 239: hawser.placementpb.Founding.joined:type_name -> hawser.placementpb.NodeList
-	121, // 240: hawser.placementpb.Founding.agreement:type_name -> hawser.placementpb.FoundingAgreement
-	241, // [241:241] is the sub-list for method output_type
-	241, // [241:241] is the sub-list for method input_type
-	241, // [241:241] is the sub-list for extension type_name
-	241, // [241:241] is the sub-list for extension extendee
-	0,   // [0:241] is the sub-list for field type_name
+	147, // 86: hawser.placementpb.Cut.recoveries:type_name -> hawser.placementpb.Recoveries
+	32,  // 87: hawser.placementpb.Registered.decided:type_name -> hawser.placementpb.Decided
+	0,   // 88: hawser.placementpb.Grant.reason:type_name -> hawser.placementpb.RefusalReason
+	23,  // 89: hawser.placementpb.Grant.refusals:type_name -> hawser.placementpb.WriteRefusal
+	0,   // 90: hawser.placementpb.WriteRefusal.reason:type_name -> hawser.placementpb.RefusalReason
+	18,  // 91: hawser.placementpb.Query.ranges:type_name -> hawser.placementpb.RangeEpoch
+	0,   // 92: hawser.placementpb.QueryAnswer.reason:type_name -> hawser.placementpb.RefusalReason
+	139, // 93: hawser.placementpb.QueryAnswer.descriptors:type_name -> hawser.rangepb.RangeDescriptor
+	27,  // 94: hawser.placementpb.Participant.steps:type_name -> hawser.placementpb.Step
+	28,  // 95: hawser.placementpb.Step.owner:type_name -> hawser.placementpb.TxnID
+	28,  // 96: hawser.placementpb.TxnCommit.owner:type_name -> hawser.placementpb.TxnID
+	26,  // 97: hawser.placementpb.TxnCommit.participants:type_name -> hawser.placementpb.Participant
+	28,  // 98: hawser.placementpb.TxnAbort.owner:type_name -> hawser.placementpb.TxnID
+	28,  // 99: hawser.placementpb.TxnResult.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 100: hawser.placementpb.TxnResult.reason:type_name -> hawser.placementpb.RefusalReason
+	33,  // 101: hawser.placementpb.Decided.txn:type_name -> hawser.placementpb.DecidedTxn
+	34,  // 102: hawser.placementpb.Decided.split:type_name -> hawser.placementpb.DecidedSplit
+	148, // 103: hawser.placementpb.Decided.merge:type_name -> hawser.placementpb.Merge
+	28,  // 104: hawser.placementpb.DecidedTxn.owner:type_name -> hawser.placementpb.TxnID
+	27,  // 105: hawser.placementpb.DecidedTxn.steps:type_name -> hawser.placementpb.Step
+	139, // 106: hawser.placementpb.DecidedSplit.left:type_name -> hawser.rangepb.RangeDescriptor
+	139, // 107: hawser.placementpb.DecidedSplit.right:type_name -> hawser.rangepb.RangeDescriptor
+	28,  // 108: hawser.placementpb.Unlatch.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 109: hawser.placementpb.SplitResult.reason:type_name -> hawser.placementpb.RefusalReason
+	139, // 110: hawser.placementpb.SplitResult.left:type_name -> hawser.rangepb.RangeDescriptor
+	139, // 111: hawser.placementpb.SplitResult.right:type_name -> hawser.rangepb.RangeDescriptor
+	149, // 112: hawser.placementpb.CompactRequest.retention:type_name -> hawser.placementpb.RaiseFloors
+	0,   // 113: hawser.placementpb.CompactResult.reason:type_name -> hawser.placementpb.RefusalReason
+	0,   // 114: hawser.placementpb.UpgradeResult.reason:type_name -> hawser.placementpb.RefusalReason
+	150, // 115: hawser.placementpb.UpgradeResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	48,  // 116: hawser.placementpb.AuthRequest.change:type_name -> hawser.placementpb.AuthChange
+	0,   // 117: hawser.placementpb.AuthResult.reason:type_name -> hawser.placementpb.RefusalReason
+	1,   // 118: hawser.placementpb.AuthResult.refusal:type_name -> hawser.placementpb.AuthRefusal
+	49,  // 119: hawser.placementpb.AuthChange.enable:type_name -> hawser.placementpb.AuthEnable
+	50,  // 120: hawser.placementpb.AuthChange.disable:type_name -> hawser.placementpb.AuthDisable
+	51,  // 121: hawser.placementpb.AuthChange.add_user:type_name -> hawser.placementpb.AuthAddUser
+	52,  // 122: hawser.placementpb.AuthChange.delete_user:type_name -> hawser.placementpb.AuthDeleteUser
+	53,  // 123: hawser.placementpb.AuthChange.set_password:type_name -> hawser.placementpb.AuthSetPassword
+	54,  // 124: hawser.placementpb.AuthChange.grant_role:type_name -> hawser.placementpb.AuthGrantRole
+	55,  // 125: hawser.placementpb.AuthChange.revoke_role:type_name -> hawser.placementpb.AuthRevokeRole
+	56,  // 126: hawser.placementpb.AuthChange.add_role:type_name -> hawser.placementpb.AuthAddRole
+	57,  // 127: hawser.placementpb.AuthChange.delete_role:type_name -> hawser.placementpb.AuthDeleteRole
+	58,  // 128: hawser.placementpb.AuthChange.grant_permission:type_name -> hawser.placementpb.AuthGrantPermission
+	59,  // 129: hawser.placementpb.AuthChange.revoke_permission:type_name -> hawser.placementpb.AuthRevokePermission
+	151, // 130: hawser.placementpb.AuthChange.tenant:type_name -> hawser.placementpb.TenantChange
+	60,  // 131: hawser.placementpb.AuthGrantPermission.interval:type_name -> hawser.placementpb.AuthInterval
+	2,   // 132: hawser.placementpb.AuthGrantPermission.access:type_name -> hawser.placementpb.AuthAccess
+	60,  // 133: hawser.placementpb.AuthRevokePermission.interval:type_name -> hawser.placementpb.AuthInterval
+	62,  // 134: hawser.placementpb.AuthSnapshot.header:type_name -> hawser.placementpb.AuthHeader
+	65,  // 135: hawser.placementpb.AuthSnapshot.roles:type_name -> hawser.placementpb.AuthRole
+	66,  // 136: hawser.placementpb.AuthSnapshot.permissions:type_name -> hawser.placementpb.AuthPermission
+	63,  // 137: hawser.placementpb.AuthSnapshot.users:type_name -> hawser.placementpb.AuthUser
+	152, // 138: hawser.placementpb.AuthSnapshot.tenants:type_name -> hawser.placementpb.Tenant
+	75,  // 139: hawser.placementpb.AuthSnapshot.configuration:type_name -> hawser.placementpb.Configuration
+	145, // 140: hawser.placementpb.AuthSnapshot.outside_floors:type_name -> hawser.placementpb.Floor
+	64,  // 141: hawser.placementpb.AuthUser.roles:type_name -> hawser.placementpb.AuthHeldRole
+	64,  // 142: hawser.placementpb.AuthUser.read_only_roles:type_name -> hawser.placementpb.AuthHeldRole
+	60,  // 143: hawser.placementpb.AuthPermission.interval:type_name -> hawser.placementpb.AuthInterval
+	2,   // 144: hawser.placementpb.AuthPermission.access:type_name -> hawser.placementpb.AuthAccess
+	67,  // 145: hawser.placementpb.AlarmList.alarms:type_name -> hawser.placementpb.Alarm
+	4,   // 146: hawser.placementpb.AlarmRequest.action:type_name -> hawser.placementpb.AlarmAction
+	67,  // 147: hawser.placementpb.AlarmRequest.alarm:type_name -> hawser.placementpb.Alarm
+	0,   // 148: hawser.placementpb.AlarmResult.reason:type_name -> hawser.placementpb.RefusalReason
+	68,  // 149: hawser.placementpb.AlarmResult.alarms:type_name -> hawser.placementpb.AlarmList
+	67,  // 150: hawser.placementpb.AlarmChange.alarm:type_name -> hawser.placementpb.Alarm
+	5,   // 151: hawser.placementpb.Node.role:type_name -> hawser.placementpb.MemberRole
+	153, // 152: hawser.placementpb.Node.labels:type_name -> hawser.placementpb.Label
+	153, // 153: hawser.placementpb.Node.configured_labels:type_name -> hawser.placementpb.Label
+	72,  // 154: hawser.placementpb.NodeList.nodes:type_name -> hawser.placementpb.Node
+	74,  // 155: hawser.placementpb.NodeList.header:type_name -> hawser.placementpb.MembershipHeader
+	154, // 156: hawser.placementpb.MembershipHeader.settings:type_name -> hawser.placementpb.Settings
+	154, // 157: hawser.placementpb.Configuration.settings:type_name -> hawser.placementpb.Settings
+	144, // 158: hawser.placementpb.Configuration.policy:type_name -> hawser.placementpb.Policy
+	0,   // 159: hawser.placementpb.PlacementResult.reason:type_name -> hawser.placementpb.RefusalReason
+	155, // 160: hawser.placementpb.PlacementResult.outcome:type_name -> hawser.placementpb.PlacementOutcome
+	156, // 161: hawser.placementpb.PlacementResult.job:type_name -> hawser.placementpb.PlacementJob
+	156, // 162: hawser.placementpb.PlacementResult.plan:type_name -> hawser.placementpb.PlacementJob
+	157, // 163: hawser.placementpb.PlacementResult.status:type_name -> hawser.placementpb.PlacementStatus
+	158, // 164: hawser.placementpb.PlacementResult.preview:type_name -> hawser.placementpb.Preview
+	159, // 165: hawser.placementpb.PlacementResult.risks:type_name -> hawser.placementpb.Risk
+	160, // 166: hawser.placementpb.PlacementResult.ledgers:type_name -> hawser.placementpb.Ledgers
+	161, // 167: hawser.placementpb.PlacementResult.recovery:type_name -> hawser.placementpb.Recovery
+	6,   // 168: hawser.placementpb.MemberRequest.action:type_name -> hawser.placementpb.MemberRequest.Action
+	0,   // 169: hawser.placementpb.MemberResult.reason:type_name -> hawser.placementpb.RefusalReason
+	73,  // 170: hawser.placementpb.MemberResult.nodes:type_name -> hawser.placementpb.NodeList
+	79,  // 171: hawser.placementpb.MemberResult.jobs:type_name -> hawser.placementpb.Job
+	7,   // 172: hawser.placementpb.Job.kind:type_name -> hawser.placementpb.Job.Kind
+	162, // 173: hawser.placementpb.ReplicaIntent.change:type_name -> hawser.rangepb.ReplicaChange
+	80,  // 174: hawser.placementpb.ReplicaPoll.intent:type_name -> hawser.placementpb.ReplicaIntent
+	139, // 175: hawser.placementpb.ReplicaReport.desc:type_name -> hawser.rangepb.RangeDescriptor
+	163, // 176: hawser.placementpb.ReplicaReport.progress:type_name -> hawser.rangepb.ReplicaProgress
+	139, // 177: hawser.placementpb.ChangeReplicas.ended:type_name -> hawser.rangepb.RangeDescriptor
+	80,  // 178: hawser.placementpb.ChangeReplicas.begun:type_name -> hawser.placementpb.ReplicaIntent
+	72,  // 179: hawser.placementpb.NodeRegister.node:type_name -> hawser.placementpb.Node
+	0,   // 180: hawser.placementpb.NodeResult.reason:type_name -> hawser.placementpb.RefusalReason
+	73,  // 181: hawser.placementpb.NodeResult.nodes:type_name -> hawser.placementpb.NodeList
+	28,  // 182: hawser.placementpb.LeaseClose.owner:type_name -> hawser.placementpb.TxnID
+	28,  // 183: hawser.placementpb.LeaseOpen.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 184: hawser.placementpb.LeaseAnswer.reason:type_name -> hawser.placementpb.RefusalReason
+	93,  // 185: hawser.placementpb.LeaseAnswer.spans:type_name -> hawser.placementpb.LeaseSpan
+	0,   // 186: hawser.placementpb.LeaseListed.reason:type_name -> hawser.placementpb.RefusalReason
+	164, // 187: hawser.placementpb.FollowRequest.change:type_name -> hawser.placementpb.FollowChange
+	97,  // 188: hawser.placementpb.FollowRequest.ingest:type_name -> hawser.placementpb.Ingest
+	26,  // 189: hawser.placementpb.Ingest.participants:type_name -> hawser.placementpb.Participant
+	115, // 190: hawser.placementpb.Ingest.leases:type_name -> hawser.placementpb.MetaLease
+	61,  // 191: hawser.placementpb.Ingest.auth:type_name -> hawser.placementpb.AuthSnapshot
+	145, // 192: hawser.placementpb.Ingest.floors:type_name -> hawser.placementpb.Floor
+	98,  // 193: hawser.placementpb.Ingest.lease_uses:type_name -> hawser.placementpb.LeaseUse
+	0,   // 194: hawser.placementpb.FollowResult.reason:type_name -> hawser.placementpb.RefusalReason
+	146, // 195: hawser.placementpb.FollowResult.state:type_name -> hawser.placementpb.FollowState
+	146, // 196: hawser.placementpb.FollowCommand.state:type_name -> hawser.placementpb.FollowState
+	107, // 197: hawser.placementpb.FollowCommand.transaction:type_name -> hawser.placementpb.Transaction
+	115, // 198: hawser.placementpb.FollowCommand.leases:type_name -> hawser.placementpb.MetaLease
+	61,  // 199: hawser.placementpb.FollowCommand.auth:type_name -> hawser.placementpb.AuthSnapshot
+	145, // 200: hawser.placementpb.FollowCommand.former_floors:type_name -> hawser.placementpb.Floor
+	102, // 201: hawser.placementpb.MetaCommand.bootstrap:type_name -> hawser.placementpb.Bootstrap
+	103, // 202: hawser.placementpb.MetaCommand.raise_bound:type_name -> hawser.placementpb.RaiseBound
+	104, // 203: hawser.placementpb.MetaCommand.hand_over:type_name -> hawser.placementpb.HandOver
+	105, // 204: hawser.placementpb.MetaCommand.activate:type_name -> hawser.placementpb.Activate
+	106, // 205: hawser.placementpb.MetaCommand.deactivate:type_name -> hawser.placementpb.DeactivateRange
+	107, // 206: hawser.placementpb.MetaCommand.transaction:type_name -> hawser.placementpb.Transaction
+	108, // 207: hawser.placementpb.MetaCommand.split:type_name -> hawser.placementpb.Split
+	109, // 208: hawser.placementpb.MetaCommand.reported:type_name -> hawser.placementpb.Reported
+	110, // 209: hawser.placementpb.MetaCommand.compact:type_name -> hawser.placementpb.Compact
+	48,  // 210: hawser.placementpb.MetaCommand.auth:type_name -> hawser.placementpb.AuthChange
+	140, // 211: hawser.placementpb.MetaCommand.cluster_version:type_name -> hawser.placementpb.ClusterVersion
+	71,  // 212: hawser.placementpb.MetaCommand.alarm:type_name -> hawser.placementpb.AlarmChange
+	111, // 213: hawser.placementpb.MetaCommand.grant_leases:type_name -> hawser.placementpb.GrantLeases
+	112, // 214: hawser.placementpb.MetaCommand.record_leases:type_name -> hawser.placementpb.RecordLeases
+	113, // 215: hawser.placementpb.MetaCommand.checkpoint_leases:type_name -> hawser.placementpb.CheckpointLeases
+	72,  // 216: hawser.placementpb.MetaCommand.register_node:type_name -> hawser.placementpb.Node
+	73,  // 217: hawser.placementpb.MetaCommand.change_members:type_name -> hawser.placementpb.NodeList
+	83,  // 218: hawser.placementpb.MetaCommand.change_replicas:type_name -> hawser.placementpb.ChangeReplicas
+	148, // 219: hawser.placementpb.MetaCommand.merge:type_name -> hawser.placementpb.Merge
+	165, // 220: hawser.placementpb.MetaCommand.pin_boundary:type_name -> hawser.placementpb.PinBoundary
+	161, // 221: hawser.placementpb.MetaCommand.recovery:type_name -> hawser.placementpb.Recovery
+	166, // 222: hawser.placementpb.MetaCommand.fast_ranges:type_name -> hawser.placementpb.FastRanges
+	133, // 223: hawser.placementpb.MetaCommand.timeline:type_name -> hawser.placementpb.Timeline
+	167, // 224: hawser.placementpb.MetaCommand.times:type_name -> hawser.placementpb.RevisionTimes
+	142, // 225: hawser.placementpb.MetaCommand.backup:type_name -> hawser.placementpb.BackupState
+	143, // 226: hawser.placementpb.MetaCommand.holds:type_name -> hawser.placementpb.Holds
+	168, // 227: hawser.placementpb.MetaCommand.policy:type_name -> hawser.placementpb.PolicyChange
+	100, // 228: hawser.placementpb.MetaCommand.follow:type_name -> hawser.placementpb.FollowCommand
+	149, // 229: hawser.placementpb.MetaCommand.raise_floors:type_name -> hawser.placementpb.RaiseFloors
+	139, // 230: hawser.placementpb.Bootstrap.ranges:type_name -> hawser.rangepb.RangeDescriptor
+	72,  // 231: hawser.placementpb.Bootstrap.nodes:type_name -> hawser.placementpb.Node
+	28,  // 232: hawser.placementpb.Transaction.owner:type_name -> hawser.placementpb.TxnID
+	26,  // 233: hawser.placementpb.Transaction.participants:type_name -> hawser.placementpb.Participant
+	139, // 234: hawser.placementpb.Split.left:type_name -> hawser.rangepb.RangeDescriptor
+	139, // 235: hawser.placementpb.Split.right:type_name -> hawser.rangepb.RangeDescriptor
+	109, // 236: hawser.placementpb.Reported.more:type_name -> hawser.placementpb.Reported
+	115, // 237: hawser.placementpb.GrantLeases.leases:type_name -> hawser.placementpb.MetaLease
+	116, // 238: hawser.placementpb.RecordLeases.pairs:type_name -> hawser.placementpb.MetaLeasePair
+	114, // 239: hawser.placementpb.CheckpointLeases.leases:type_name -> hawser.placementpb.LeaseCheckpoint
+	139, // 240: hawser.placementpb.MetaRange.desc:type_name -> hawser.rangepb.RangeDescriptor
+	80,  // 241: hawser.placementpb.MetaRange.intent:type_name -> hawser.placementpb.ReplicaIntent
+	122, // 242: hawser.placementpb.Founding.members:type_name -> hawser.placementpb.FoundingMember
+	73,  // 243: hawser.placementpb.Founding.joined:type_name -> hawser.placementpb.NodeList
+	121, // 244: hawser.placementpb.Founding.agreement:type_name -> hawser.placementpb.FoundingAgreement
+	245, // [245:245] is the sub-list for method output_type
+	245, // [245:245] is the sub-list for method input_type
+	245, // [245:245] is the sub-list for extension type_name
+	245, // [245:245] is the sub-list for extension extendee
+	0,   // [0:245] is the sub-list for field type_name
 }
 
 func init() { file_proto_placementpb_placement_proto_init() }
@@ -11953,6 +12008,7 @@ func file_proto_placementpb_placement_proto_init() {
 	file_proto_placementpb_merge_proto_init()
 	file_proto_placementpb_planning_proto_init()
 	file_proto_placementpb_policy_proto_init()
+	file_proto_placementpb_recovery_proto_init()
 	file_proto_placementpb_rules_proto_init()
 	file_proto_placementpb_tenant_proto_init()
 	file_proto_placementpb_version_proto_init()
@@ -12066,6 +12122,7 @@ func file_proto_placementpb_placement_proto_init() {
 		(*MetaCommand_ChangeReplicas)(nil),
 		(*MetaCommand_Merge)(nil),
 		(*MetaCommand_PinBoundary)(nil),
+		(*MetaCommand_Recovery)(nil),
 		(*MetaCommand_FastRanges)(nil),
 		(*MetaCommand_Timeline)(nil),
 		(*MetaCommand_Times)(nil),

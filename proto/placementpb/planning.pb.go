@@ -133,6 +133,11 @@ const (
 	PlacementRequest_ACTION_LIST_PINS PlacementRequest_Action = 31
 	// ACTION_SET_POLICY changes a quota or limit.
 	PlacementRequest_ACTION_SET_POLICY PlacementRequest_Action = 30
+	// ACTION_LEDGERS asks about range_id or, if that is 0, about the ranges between start and end. The id of a
+	// recovered range stands for the range that has its first key.
+	PlacementRequest_ACTION_LEDGERS PlacementRequest_Action = 40
+	// ACTION_RECOVER carries out recovery (R21).
+	PlacementRequest_ACTION_RECOVER PlacementRequest_Action = 41
 )
 
 // Enum value maps for PlacementRequest_Action.
@@ -155,6 +160,8 @@ var (
 		14: "ACTION_SPLIT_BY_LOAD",
 		31: "ACTION_LIST_PINS",
 		30: "ACTION_SET_POLICY",
+		40: "ACTION_LEDGERS",
+		41: "ACTION_RECOVER",
 	}
 	PlacementRequest_Action_value = map[string]int32{
 		"ACTION_STATUS":        0,
@@ -174,6 +181,8 @@ var (
 		"ACTION_SPLIT_BY_LOAD": 14,
 		"ACTION_LIST_PINS":     31,
 		"ACTION_SET_POLICY":    30,
+		"ACTION_LEDGERS":       40,
+		"ACTION_RECOVER":       41,
 	}
 )
 
@@ -1116,8 +1125,9 @@ type PlacementRequest struct {
 	// epoch is that of the range when ACTION_SPLIT_BY_LOAD was first asked.
 	Epoch uint64 `protobuf:"varint,19,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	// prefix_bytes is the size of the keys under the prefix of rule, for the preview. The sequencer knows only those of ranges.
-	PrefixBytes uint64        `protobuf:"varint,20,opt,name=prefix_bytes,json=prefixBytes,proto3" json:"prefix_bytes,omitempty"`
-	Policy      *PolicyChange `protobuf:"bytes,30,opt,name=policy,proto3" json:"policy,omitempty"`
+	PrefixBytes uint64         `protobuf:"varint,20,opt,name=prefix_bytes,json=prefixBytes,proto3" json:"prefix_bytes,omitempty"`
+	Policy      *PolicyChange  `protobuf:"bytes,30,opt,name=policy,proto3" json:"policy,omitempty"`
+	Recovery    *RecoveryOrder `protobuf:"bytes,40,opt,name=recovery,proto3" json:"recovery,omitempty"`
 	// permit under which the request was checked (R9).
 	Permit        uint64 `protobuf:"varint,15,opt,name=permit,proto3" json:"permit,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1290,6 +1300,13 @@ func (x *PlacementRequest) GetPrefixBytes() uint64 {
 func (x *PlacementRequest) GetPolicy() *PolicyChange {
 	if x != nil {
 		return x.Policy
+	}
+	return nil
+}
+
+func (x *PlacementRequest) GetRecovery() *RecoveryOrder {
+	if x != nil {
+		return x.Recovery
 	}
 	return nil
 }
@@ -1700,7 +1717,7 @@ var File_proto_placementpb_planning_proto protoreflect.FileDescriptor
 
 const file_proto_placementpb_planning_proto_rawDesc = "" +
 	"\n" +
-	" proto/placementpb/planning.proto\x12\x12hawser.placementpb\x1a\x1cproto/placementpb/load.proto\x1a\x1eproto/placementpb/policy.proto\x1a\x1dproto/placementpb/rules.proto\x1a\x19proto/rangepb/range.proto\"\xac\a\n" +
+	" proto/placementpb/planning.proto\x12\x12hawser.placementpb\x1a\x1cproto/placementpb/load.proto\x1a\x1eproto/placementpb/policy.proto\x1a proto/placementpb/recovery.proto\x1a\x1dproto/placementpb/rules.proto\x1a\x19proto/rangepb/range.proto\"\xac\a\n" +
 	"\bSettings\x12+\n" +
 	"\x0frange_max_bytes\x18\x01 \x01(\x04H\x00R\rrangeMaxBytes\x88\x01\x01\x12)\n" +
 	"\x0emerge_after_ms\x18\x02 \x01(\x04H\x01R\fmergeAfterMs\x88\x01\x01\x12+\n" +
@@ -1805,7 +1822,7 @@ const file_proto_placementpb_planning_proto_rawDesc = "" +
 	"left_share\x18\x05 \x01(\x02R\tleftShare\x12+\n" +
 	"\x11keep_transactions\x18\x06 \x01(\bR\x10keepTransactions\x12\x12\n" +
 	"\x04trim\x18\a \x01(\bR\x04trim\x12\x10\n" +
-	"\x03key\x18\b \x01(\fR\x03keyJ\x04\b\x04\x10\x05\"\xb1\b\n" +
+	"\x03key\x18\b \x01(\fR\x03keyJ\x04\b\x04\x10\x05\"\x98\t\n" +
 	"\x10PlacementRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12C\n" +
 	"\x06action\x18\x02 \x01(\x0e2+.hawser.placementpb.PlacementRequest.ActionR\x06action\x12\x19\n" +
@@ -1828,8 +1845,9 @@ const file_proto_placementpb_planning_proto_rawDesc = "" +
 	"\x03end\x18\x12 \x01(\fR\x03end\x12\x14\n" +
 	"\x05epoch\x18\x13 \x01(\x04R\x05epoch\x12!\n" +
 	"\fprefix_bytes\x18\x14 \x01(\x04R\vprefixBytes\x128\n" +
-	"\x06policy\x18\x1e \x01(\v2 .hawser.placementpb.PolicyChangeR\x06policy\x12\x16\n" +
-	"\x06permit\x18\x0f \x01(\x04R\x06permit\"\xdc\x02\n" +
+	"\x06policy\x18\x1e \x01(\v2 .hawser.placementpb.PolicyChangeR\x06policy\x12=\n" +
+	"\brecovery\x18( \x01(\v2!.hawser.placementpb.RecoveryOrderR\brecovery\x12\x16\n" +
+	"\x06permit\x18\x0f \x01(\x04R\x06permit\"\x84\x03\n" +
 	"\x06Action\x12\x11\n" +
 	"\rACTION_STATUS\x10\x00\x12\x0e\n" +
 	"\n" +
@@ -1849,7 +1867,9 @@ const file_proto_placementpb_planning_proto_rawDesc = "" +
 	"\x0eACTION_EXPLAIN\x10\r\x12\x18\n" +
 	"\x14ACTION_SPLIT_BY_LOAD\x10\x0e\x12\x14\n" +
 	"\x10ACTION_LIST_PINS\x10\x1f\x12\x15\n" +
-	"\x11ACTION_SET_POLICY\x10\x1e\"\xa2\x04\n" +
+	"\x11ACTION_SET_POLICY\x10\x1e\x12\x12\n" +
+	"\x0eACTION_LEDGERS\x10(\x12\x12\n" +
+	"\x0eACTION_RECOVER\x10)\"\xa2\x04\n" +
 	"\fPlacementJob\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x129\n" +
 	"\x04kind\x18\x02 \x01(\x0e2%.hawser.placementpb.PlacementJob.KindR\x04kind\x12\x19\n" +
@@ -1949,9 +1969,10 @@ var file_proto_placementpb_planning_proto_goTypes = []any{
 	(*Rule)(nil),                 // 18: hawser.placementpb.Rule
 	(*Label)(nil),                // 19: hawser.placementpb.Label
 	(*PolicyChange)(nil),         // 20: hawser.placementpb.PolicyChange
-	(rangepb.MoveReason)(0),      // 21: hawser.rangepb.MoveReason
-	(*Bottleneck)(nil),           // 22: hawser.placementpb.Bottleneck
-	(*RuleStatus)(nil),           // 23: hawser.placementpb.RuleStatus
+	(*RecoveryOrder)(nil),        // 21: hawser.placementpb.RecoveryOrder
+	(rangepb.MoveReason)(0),      // 22: hawser.rangepb.MoveReason
+	(*Bottleneck)(nil),           // 23: hawser.placementpb.Bottleneck
+	(*RuleStatus)(nil),           // 24: hawser.placementpb.RuleStatus
 }
 var file_proto_placementpb_planning_proto_depIdxs = []int32{
 	15, // 0: hawser.placementpb.Settings.rules:type_name -> hawser.placementpb.Rules
@@ -1968,20 +1989,21 @@ var file_proto_placementpb_planning_proto_depIdxs = []int32{
 	18, // 11: hawser.placementpb.PlacementRequest.rule:type_name -> hawser.placementpb.Rule
 	19, // 12: hawser.placementpb.PlacementRequest.labels:type_name -> hawser.placementpb.Label
 	20, // 13: hawser.placementpb.PlacementRequest.policy:type_name -> hawser.placementpb.PolicyChange
-	2,  // 14: hawser.placementpb.PlacementJob.kind:type_name -> hawser.placementpb.PlacementJob.Kind
-	21, // 15: hawser.placementpb.PlacementJob.reason:type_name -> hawser.rangepb.MoveReason
-	8,  // 16: hawser.placementpb.StoreStatus.corrupt:type_name -> hawser.placementpb.ReplicaRef
-	3,  // 17: hawser.placementpb.PlacementStatus.settings:type_name -> hawser.placementpb.Settings
-	13, // 18: hawser.placementpb.PlacementStatus.stores:type_name -> hawser.placementpb.StoreStatus
-	12, // 19: hawser.placementpb.PlacementStatus.jobs:type_name -> hawser.placementpb.PlacementJob
-	9,  // 20: hawser.placementpb.PlacementStatus.ranges:type_name -> hawser.placementpb.RangeStats
-	22, // 21: hawser.placementpb.PlacementStatus.bottleneck:type_name -> hawser.placementpb.Bottleneck
-	23, // 22: hawser.placementpb.PlacementStatus.rules:type_name -> hawser.placementpb.RuleStatus
-	23, // [23:23] is the sub-list for method output_type
-	23, // [23:23] is the sub-list for method input_type
-	23, // [23:23] is the sub-list for extension type_name
-	23, // [23:23] is the sub-list for extension extendee
-	0,  // [0:23] is the sub-list for field type_name
+	21, // 14: hawser.placementpb.PlacementRequest.recovery:type_name -> hawser.placementpb.RecoveryOrder
+	2,  // 15: hawser.placementpb.PlacementJob.kind:type_name -> hawser.placementpb.PlacementJob.Kind
+	22, // 16: hawser.placementpb.PlacementJob.reason:type_name -> hawser.rangepb.MoveReason
+	8,  // 17: hawser.placementpb.StoreStatus.corrupt:type_name -> hawser.placementpb.ReplicaRef
+	3,  // 18: hawser.placementpb.PlacementStatus.settings:type_name -> hawser.placementpb.Settings
+	13, // 19: hawser.placementpb.PlacementStatus.stores:type_name -> hawser.placementpb.StoreStatus
+	12, // 20: hawser.placementpb.PlacementStatus.jobs:type_name -> hawser.placementpb.PlacementJob
+	9,  // 21: hawser.placementpb.PlacementStatus.ranges:type_name -> hawser.placementpb.RangeStats
+	23, // 22: hawser.placementpb.PlacementStatus.bottleneck:type_name -> hawser.placementpb.Bottleneck
+	24, // 23: hawser.placementpb.PlacementStatus.rules:type_name -> hawser.placementpb.RuleStatus
+	24, // [24:24] is the sub-list for method output_type
+	24, // [24:24] is the sub-list for method input_type
+	24, // [24:24] is the sub-list for extension type_name
+	24, // [24:24] is the sub-list for extension extendee
+	0,  // [0:24] is the sub-list for field type_name
 }
 
 func init() { file_proto_placementpb_planning_proto_init() }
@@ -1991,6 +2013,7 @@ func file_proto_placementpb_planning_proto_init() {
 	}
 	file_proto_placementpb_load_proto_init()
 	file_proto_placementpb_policy_proto_init()
+	file_proto_placementpb_recovery_proto_init()
 	file_proto_placementpb_rules_proto_init()
 	file_proto_placementpb_planning_proto_msgTypes[0].OneofWrappers = []any{}
 	file_proto_placementpb_planning_proto_msgTypes[1].OneofWrappers = []any{}

@@ -12,6 +12,8 @@ const (
 
 	// RulesVersion brings placement rules, changes of labels, and moves through a joint configuration.
 	RulesVersion Version = 8
+	// RecoveryVersion brings the recovery of single ranges (R21).
+	RecoveryVersion Version = 8
 )
 
 // TokenSecretBytes is the length of ClusterVersion.TokenSecret.

@@ -157,7 +157,7 @@ func (x ReplicaChange_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ReplicaChange_Kind.Descriptor instead.
 func (ReplicaChange_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_proto_rangepb_range_proto_rawDescGZIP(), []int{2, 0}
+	return file_proto_rangepb_range_proto_rawDescGZIP(), []int{3, 0}
 }
 
 // RangeDescriptor says which span of user keys a range covers and where its
@@ -182,8 +182,11 @@ type RangeDescriptor struct {
 	// automatic_start: no operator chose start, so the planner may merge the range into its
 	// left neighbour.
 	AutomaticStart bool `protobuf:"varint,8,opt,name=automatic_start,json=automaticStart,proto3" json:"automatic_start,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// lost covers the changes that recoveries of the keys may have lost (R21), and is absent if there are none.
+	// Splits and merges pass it on.
+	Lost          *LostRevisions `protobuf:"bytes,9,opt,name=lost,proto3" json:"lost,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RangeDescriptor) Reset() {
@@ -272,6 +275,66 @@ func (x *RangeDescriptor) GetAutomaticStart() bool {
 	return false
 }
 
+func (x *RangeDescriptor) GetLost() *LostRevisions {
+	if x != nil {
+		return x.Lost
+	}
+	return nil
+}
+
+// LostRevisions are those with after < revision <= up_to.
+type LostRevisions struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	After         int64                  `protobuf:"varint,1,opt,name=after,proto3" json:"after,omitempty"`
+	UpTo          int64                  `protobuf:"varint,2,opt,name=up_to,json=upTo,proto3" json:"up_to,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LostRevisions) Reset() {
+	*x = LostRevisions{}
+	mi := &file_proto_rangepb_range_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LostRevisions) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LostRevisions) ProtoMessage() {}
+
+func (x *LostRevisions) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_rangepb_range_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LostRevisions.ProtoReflect.Descriptor instead.
+func (*LostRevisions) Descriptor() ([]byte, []int) {
+	return file_proto_rangepb_range_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *LostRevisions) GetAfter() int64 {
+	if x != nil {
+		return x.After
+	}
+	return 0
+}
+
+func (x *LostRevisions) GetUpTo() int64 {
+	if x != nil {
+		return x.UpTo
+	}
+	return 0
+}
+
 // Replica is one copy of a range on one node.
 type Replica struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -293,7 +356,7 @@ type Replica struct {
 
 func (x *Replica) Reset() {
 	*x = Replica{}
-	mi := &file_proto_rangepb_range_proto_msgTypes[1]
+	mi := &file_proto_rangepb_range_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -305,7 +368,7 @@ func (x *Replica) String() string {
 func (*Replica) ProtoMessage() {}
 
 func (x *Replica) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_range_proto_msgTypes[1]
+	mi := &file_proto_rangepb_range_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -318,7 +381,7 @@ func (x *Replica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replica.ProtoReflect.Descriptor instead.
 func (*Replica) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_range_proto_rawDescGZIP(), []int{1}
+	return file_proto_rangepb_range_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *Replica) GetNodeId() uint64 {
@@ -382,7 +445,7 @@ type ReplicaChange struct {
 
 func (x *ReplicaChange) Reset() {
 	*x = ReplicaChange{}
-	mi := &file_proto_rangepb_range_proto_msgTypes[2]
+	mi := &file_proto_rangepb_range_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -394,7 +457,7 @@ func (x *ReplicaChange) String() string {
 func (*ReplicaChange) ProtoMessage() {}
 
 func (x *ReplicaChange) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_range_proto_msgTypes[2]
+	mi := &file_proto_rangepb_range_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -407,7 +470,7 @@ func (x *ReplicaChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaChange.ProtoReflect.Descriptor instead.
 func (*ReplicaChange) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_range_proto_rawDescGZIP(), []int{2}
+	return file_proto_rangepb_range_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *ReplicaChange) GetKind() ReplicaChange_Kind {
@@ -476,7 +539,7 @@ type ReplicaProgress struct {
 
 func (x *ReplicaProgress) Reset() {
 	*x = ReplicaProgress{}
-	mi := &file_proto_rangepb_range_proto_msgTypes[3]
+	mi := &file_proto_rangepb_range_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -488,7 +551,7 @@ func (x *ReplicaProgress) String() string {
 func (*ReplicaProgress) ProtoMessage() {}
 
 func (x *ReplicaProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_range_proto_msgTypes[3]
+	mi := &file_proto_rangepb_range_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -501,7 +564,7 @@ func (x *ReplicaProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaProgress.ProtoReflect.Descriptor instead.
 func (*ReplicaProgress) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_range_proto_rawDescGZIP(), []int{3}
+	return file_proto_rangepb_range_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ReplicaProgress) GetReplicaId() uint64 {
@@ -576,7 +639,7 @@ type AppliedState struct {
 
 func (x *AppliedState) Reset() {
 	*x = AppliedState{}
-	mi := &file_proto_rangepb_range_proto_msgTypes[4]
+	mi := &file_proto_rangepb_range_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -588,7 +651,7 @@ func (x *AppliedState) String() string {
 func (*AppliedState) ProtoMessage() {}
 
 func (x *AppliedState) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_range_proto_msgTypes[4]
+	mi := &file_proto_rangepb_range_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -601,7 +664,7 @@ func (x *AppliedState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppliedState.ProtoReflect.Descriptor instead.
 func (*AppliedState) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_range_proto_rawDescGZIP(), []int{4}
+	return file_proto_rangepb_range_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *AppliedState) GetIndex() uint64 {
@@ -639,7 +702,7 @@ type RangeState struct {
 
 func (x *RangeState) Reset() {
 	*x = RangeState{}
-	mi := &file_proto_rangepb_range_proto_msgTypes[5]
+	mi := &file_proto_rangepb_range_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -651,7 +714,7 @@ func (x *RangeState) String() string {
 func (*RangeState) ProtoMessage() {}
 
 func (x *RangeState) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_range_proto_msgTypes[5]
+	mi := &file_proto_rangepb_range_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -664,7 +727,7 @@ func (x *RangeState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeState.ProtoReflect.Descriptor instead.
 func (*RangeState) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_range_proto_rawDescGZIP(), []int{5}
+	return file_proto_rangepb_range_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *RangeState) GetFormat() uint32 {
@@ -685,7 +748,7 @@ var File_proto_rangepb_range_proto protoreflect.FileDescriptor
 
 const file_proto_rangepb_range_proto_rawDesc = "" +
 	"\n" +
-	"\x19proto/rangepb/range.proto\x12\x0ehawser.rangepb\"\xa0\x02\n" +
+	"\x19proto/rangepb/range.proto\x12\x0ehawser.rangepb\"\xd3\x02\n" +
 	"\x0fRangeDescriptor\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\fR\x05start\x12\x10\n" +
@@ -694,7 +757,11 @@ const file_proto_rangepb_range_proto_rawDesc = "" +
 	"\breplicas\x18\x05 \x03(\v2\x17.hawser.rangepb.ReplicaR\breplicas\x12.\n" +
 	"\x13replica_set_version\x18\x06 \x01(\x04R\x11replicaSetVersion\x12&\n" +
 	"\x0fnext_replica_id\x18\a \x01(\x04R\rnextReplicaId\x12'\n" +
-	"\x0fautomatic_start\x18\b \x01(\bR\x0eautomaticStart\"\xc1\x01\n" +
+	"\x0fautomatic_start\x18\b \x01(\bR\x0eautomaticStart\x121\n" +
+	"\x04lost\x18\t \x01(\v2\x1d.hawser.rangepb.LostRevisionsR\x04lost\":\n" +
+	"\rLostRevisions\x12\x14\n" +
+	"\x05after\x18\x01 \x01(\x03R\x05after\x12\x13\n" +
+	"\x05up_to\x18\x02 \x01(\x03R\x04upTo\"\xc1\x01\n" +
 	"\aReplica\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x1d\n" +
 	"\n" +
@@ -765,27 +832,29 @@ func file_proto_rangepb_range_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_rangepb_range_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_proto_rangepb_range_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
+var file_proto_rangepb_range_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
 var file_proto_rangepb_range_proto_goTypes = []any{
 	(MoveReason)(0),         // 0: hawser.rangepb.MoveReason
 	(ReplicaChange_Kind)(0), // 1: hawser.rangepb.ReplicaChange.Kind
 	(*RangeDescriptor)(nil), // 2: hawser.rangepb.RangeDescriptor
-	(*Replica)(nil),         // 3: hawser.rangepb.Replica
-	(*ReplicaChange)(nil),   // 4: hawser.rangepb.ReplicaChange
-	(*ReplicaProgress)(nil), // 5: hawser.rangepb.ReplicaProgress
-	(*AppliedState)(nil),    // 6: hawser.rangepb.AppliedState
-	(*RangeState)(nil),      // 7: hawser.rangepb.RangeState
+	(*LostRevisions)(nil),   // 3: hawser.rangepb.LostRevisions
+	(*Replica)(nil),         // 4: hawser.rangepb.Replica
+	(*ReplicaChange)(nil),   // 5: hawser.rangepb.ReplicaChange
+	(*ReplicaProgress)(nil), // 6: hawser.rangepb.ReplicaProgress
+	(*AppliedState)(nil),    // 7: hawser.rangepb.AppliedState
+	(*RangeState)(nil),      // 8: hawser.rangepb.RangeState
 }
 var file_proto_rangepb_range_proto_depIdxs = []int32{
-	3, // 0: hawser.rangepb.RangeDescriptor.replicas:type_name -> hawser.rangepb.Replica
-	0, // 1: hawser.rangepb.Replica.reason:type_name -> hawser.rangepb.MoveReason
-	1, // 2: hawser.rangepb.ReplicaChange.kind:type_name -> hawser.rangepb.ReplicaChange.Kind
-	0, // 3: hawser.rangepb.ReplicaChange.reason:type_name -> hawser.rangepb.MoveReason
-	4, // [4:4] is the sub-list for method output_type
-	4, // [4:4] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	4, // 0: hawser.rangepb.RangeDescriptor.replicas:type_name -> hawser.rangepb.Replica
+	3, // 1: hawser.rangepb.RangeDescriptor.lost:type_name -> hawser.rangepb.LostRevisions
+	0, // 2: hawser.rangepb.Replica.reason:type_name -> hawser.rangepb.MoveReason
+	1, // 3: hawser.rangepb.ReplicaChange.kind:type_name -> hawser.rangepb.ReplicaChange.Kind
+	0, // 4: hawser.rangepb.ReplicaChange.reason:type_name -> hawser.rangepb.MoveReason
+	5, // [5:5] is the sub-list for method output_type
+	5, // [5:5] is the sub-list for method input_type
+	5, // [5:5] is the sub-list for extension type_name
+	5, // [5:5] is the sub-list for extension extendee
+	0, // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_proto_rangepb_range_proto_init() }
@@ -799,7 +868,7 @@ func file_proto_rangepb_range_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_rangepb_range_proto_rawDesc), len(file_proto_rangepb_range_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   6,
+			NumMessages:   7,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

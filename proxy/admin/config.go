@@ -14,6 +14,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy/check"
 	"github.com/hawser-kv/hawser/proxy/inspect"
+	"github.com/hawser-kv/hawser/proxy/rangerecovery"
 	"github.com/hawser-kv/hawser/proxy/router"
 )
 
@@ -107,6 +108,8 @@ type Cluster interface {
 	TransferLeader(ctx context.Context, rangeID, node uint64) error
 	// Checker returns what compares replicas.
 	Checker() *check.Checker
+	// Recoverer returns what brings back ranges that have lost their quorum.
+	Recoverer() *rangerecovery.Recoverer
 	// Diagnose serves a request that is already authorized and validated.
 	Diagnose(context.Context, *adminpb.DiagnoseRequest) (*adminpb.DiagnoseResponse, error)
 	// BackupState returns the progress of scheduled backups, or nil. The result is immutable.

@@ -15,6 +15,7 @@ import (
 type Service struct {
 	*rangeService
 	*checkService
+	*recoveryService
 	*nodeService
 	*serverInfoService
 	*diagnoseService
@@ -62,7 +63,8 @@ func New(c Config) *Service {
 			access: c.Access, router: c.Router, cluster: c.Cluster, members: c.Members, requestTimeout: c.RequestTimeout, draining: c.Draining,
 		},
 
-		nodeService: &nodeService{access: c.Access, router: c.Router, cluster: c.Cluster, members: c.Members},
+		recoveryService: &recoveryService{access: c.Access, cluster: c.Cluster, draining: c.Draining},
+		nodeService:     &nodeService{access: c.Access, router: c.Router, cluster: c.Cluster, members: c.Members},
 		serverInfoService: &serverInfoService{
 			clusterID: c.ClusterID, memberID: c.MemberID, release: c.Version, access: c.Access, backups: c.Backups,
 			router: c.Router, cluster: c.Cluster, version: c.ClusterVersion, replicas: c.Replicas,

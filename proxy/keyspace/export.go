@@ -48,7 +48,7 @@ func (k *Keyspace) Pin(ctx context.Context, local remote.LocalPin, start, end []
 	for attempt := 1; ; attempt++ {
 		resolved := false
 		err := k.Router.OpenSpan(ctx, start, end, func(p router.Point, pieces []rangepb.Piece) (err error) {
-			resolved, at = true, p
+			resolved, at = true, k.aboveRecoveries(p, rangepb.Span{Start: start, End: end})
 			if err := k.checkLoaded(p); err != nil {
 				return err
 			}
@@ -65,10 +65,17 @@ func (k *Keyspace) Pin(ctx context.Context, local remote.LocalPin, start, end []
 	}
 }
 
+// aboveRecoveries returns a point as a copy of a span must take it: the history before a recovery of its keys is
+// compacted (R21).
+func (k *Keyspace) aboveRecoveries(p router.Point, span rangepb.Span) router.Point {
+	p.Compacted = max(p.Compacted, min(k.recoveries.Load().Floor(span), p.Revision))
+	return p
+}
+
 // Resolve returns the current revision, and the ranges of a span as a read at that revision needs them.
 func (k *Keyspace) Resolve(ctx context.Context, span rangepb.Span) (at router.Point, all []rangepb.Piece, err error) {
 	err = k.Router.OpenSpan(ctx, append([]byte{}, span.Start...), span.End, func(p router.Point, pieces []rangepb.Piece) error {
-		at, all = p, pieces
+		at, all = k.aboveRecoveries(p, span), pieces
 		return k.checkLoaded(p)
 	})
 	return at, all, err

@@ -8,6 +8,7 @@ package keyspace
 import (
 	"math"
 	"slices"
+	"sync/atomic"
 
 	"go.uber.org/zap"
 
@@ -84,6 +85,8 @@ type Keyspace struct {
 	nodeID      uint64
 	local       LocalData
 	followState func() *placementpb.FollowState
+	// recoveries are those of the newest cut, or nil.
+	recoveries atomic.Pointer[placementpb.Recoveries]
 	// ticks counts the calls of Tick.
 	ticks int
 	pace  cutPace
@@ -147,6 +150,9 @@ func (k *Keyspace) lookup(key []byte) *rangepb.RangeDescriptor {
 func (k *Keyspace) Cut(c *placementpb.Cut) error {
 	if c.First {
 		k.pace.newSession()
+	}
+	if c.Recoveries != nil {
+		k.recoveries.Store(c.Recoveries)
 	}
 	k.Ranges.Cut(c) // before the router sends requests to new ranges
 	if err := k.Router.Cut(c); err != nil {

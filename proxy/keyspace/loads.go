@@ -5,6 +5,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy/router"
 )
 
@@ -23,8 +24,8 @@ func (k *Keyspace) checkLoaded(at router.Point) error {
 }
 
 // HasGapAbove reports whether the compacted history above a revision is not the true one: a load has
-// invented changes below its compacted revision or its floors, or a bump has skipped lost ones.
+// invented changes below its compacted revision or its floors, or a bump or a recovery has skipped lost ones.
 func (k *Keyspace) HasGapAbove(revision int64) bool {
 	state := k.followState()
-	return revision+1 < state.PlaceholdersTo() || revision < state.GetBumpedTo()
+	return revision+1 < state.PlaceholdersTo() || revision < max(state.GetBumpedTo(), k.recoveries.Load().Floor(rangepb.Span{}))
 }

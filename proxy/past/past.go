@@ -105,6 +105,9 @@ func (s *Server) checkAccessAt(c *guard.Caller, revision int64) error {
 
 // DescribePast implements adminpb.PastServer.
 func (s *Server) DescribePast(ctx context.Context, r *adminpb.DescribePastRequest) (*adminpb.DescribePastResponse, error) {
+	if r.WithoutKeys {
+		return s.describeCluster(ctx, r.FirstDated)
+	}
 	c, span, err := s.admit(ctx, r.Key, r.RangeEnd)
 	if err != nil {
 		return nil, s.Status(err)
@@ -133,6 +136,28 @@ func (s *Server) DescribePast(ctx context.Context, r *adminpb.DescribePastReques
 		resp.Provenance, err = s.provenance(ctx, &c, span, at.Revision)
 	}
 	return resp, err
+}
+
+// describeCluster is DescribePast for root, without what needs a range to answer.
+func (s *Server) describeCluster(ctx context.Context, firstDated int64) (*adminpb.DescribePastResponse, error) {
+	revision, err := s.Backups.Keyspace.Router.Confirm(ctx, placementpb.Unchecked)
+	if err != nil {
+		return nil, s.Status(err)
+	}
+	c, err := s.Guard.Who(ctx)
+	if err == nil {
+		err = c.View.Admin(c.User)
+	}
+	if err != nil {
+		return nil, s.Status(err)
+	}
+	resp, err := s.Dates.DescribePast(ctx, &adminpb.DescribePastRequest{FirstDated: firstDated})
+	if err != nil {
+		return nil, err
+	}
+	resp.ClusterId, resp.Revision = s.ClusterID, revision
+	resp.BackupUrl = s.Members.List().GetHeader().GetSettings().BackupPolicy().URL
+	return resp, nil
 }
 
 // provenance tells a caller whose audit records describe the changes of a span up to a revision.

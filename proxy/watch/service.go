@@ -36,8 +36,14 @@ type Config struct {
 	Logger  *zap.Logger
 }
 
-// Cut takes a cut of the sequencer. It does not block.
+// Cut takes a cut of the sequencer. It waits for the hub's lock only if the cut has recoveries: their watchers must
+// end before the frontier passes the floor.
 func (h *Hub) Cut(c *placementpb.Cut) {
+	if c.Recoveries != nil {
+		h.mu.Lock()
+		h.streams.recovered(c.Recoveries)
+		h.mu.Unlock()
+	}
 	h.frontier.Cut(c)
 	h.wake()
 }

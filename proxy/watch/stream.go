@@ -147,7 +147,7 @@ func AdmitAll() (release func(), ok bool) { return func() {}, true }
 
 // CreateIf makes a watcher, or queues the refusal (etcd/W2 to etcd/W9). The request may have
 // been on its way when the call ended: a closed stream gets no watcher. One that starts in a history which
-// a compaction or a restore has removed is cancelled at once.
+// a compaction, a restore or a recovery has removed is cancelled at once.
 func (s *Stream) CreateIf(r CreateRequest, admit Admit) {
 	if s.closed {
 		return
@@ -187,6 +187,7 @@ func (s *Stream) CreateIf(r CreateRequest, admit Admit) {
 		s.refuse(r.Current, reasonDuplicateID)
 		return
 	}
+	r.Compacted = max(r.Compacted, s.hub.streams.recoveries.Floor(rangepb.Span{Start: start, End: end}))
 	w := &watcher{
 		id: id, stream: s, start: start, end: end,
 		options: options{prevKV: r.PrevKV, fragment: r.Fragment, progress: r.Progress, noPut: r.NoPut, noDelete: r.NoDelete},

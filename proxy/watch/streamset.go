@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
@@ -14,6 +15,8 @@ type streamSet struct {
 	opened int64
 	// damaged are the spans that are not served.
 	damaged []rangepb.Span
+	// recoveries are those of the newest cut, or nil.
+	recoveries *placementpb.Recoveries
 }
 
 // add gives a new stream its number.

@@ -92,6 +92,8 @@ type erasure struct {
 	postponements int
 	retired       bool
 	heirs         heirs
+	// seeded is an heir that does not need the replica's keys, or 0.
+	seeded uint64
 }
 
 func newEraser(h *Host) *Eraser {
@@ -147,6 +149,16 @@ func (e *Eraser) Tick() {
 	e.eraseNext()
 	e.sweeper.tick()
 	e.h.overtaking.tick()
+	e.h.seeds.tick()
+}
+
+// giveWay lets a replica that is to be erased go although a successor has no data yet, because that begins with a seed (R21).
+func (e *Eraser) giveWay(id, successor uint64) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if x := e.mu.queue[id]; x != nil {
+		x.seeded = successor
+	}
 }
 
 // Idle reports that no replica waits to be erased, and that no sweep of their index rows is due.
@@ -264,6 +276,7 @@ func (e *Eraser) pick() (uint64, verdict) {
 		if x.attempts++; v.awaits != 0 && x.attempts > 1 {
 			e.cfg.Nudge(v.awaits)
 		}
+		v.heirs = slices.DeleteFunc(v.heirs, func(d *rangepb.RangeDescriptor) bool { return d.RangeId == x.seeded })
 		if v.erase && x.heirs.ready(e, v.heirs) {
 			e.mu.running = id
 			return id, v

@@ -102,7 +102,18 @@ func (e *eviction) run() error {
 // end lets the held ranges load again.
 func (e *eviction) end(err error) {
 	h := e.h
-	for _, id := range e.held {
+	err = h.release(e.held, err)
+	if e.endDrop != nil {
+		e.endDrop()
+		h.Eraser.sweeper.wanted.Store(true)
+	}
+	e.done(err)
+}
+
+// release lets ranges load again that were held to give up keys, and forgets the replicas that are gone. It adds
+// its own errors to err, which is that of the change.
+func (h *Host) release(held []uint64, err error) error {
+	for _, id := range held {
 		// A replica takes the rows that it loads for durable.
 		err = errors.Join(err, h.Snapshots.cfg.Engine.Fault.Write(func() error { return h.cfg.DB.LogData(nil, pebble.Sync) }))
 		err = errors.Join(err, h.Snapshots.complete(id, errEvicted))
@@ -111,9 +122,5 @@ func (e *eviction) end(err error) {
 			h.Eraser.cfg.Erased(id, false)
 		}
 	}
-	if e.endDrop != nil {
-		e.endDrop()
-		h.Eraser.sweeper.wanted.Store(true)
-	}
-	e.done(err)
+	return err
 }

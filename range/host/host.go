@@ -85,6 +85,7 @@ type Host struct {
 	flow        replica.FlowController
 	merges      *merges
 	overtaking  *overtaking
+	seeds       *seeds
 	// leaving: Leaders.Leave was called.
 	leaving atomic.Bool
 	// fencePolls counts those that any replica was sent.
@@ -106,6 +107,7 @@ func New(cfg Config) *Host {
 	h.merges = &merges{h: h, stopping: map[uint64]takeover{}}
 	h.mu.gone = slices.Clone(cfg.Others)
 	h.overtaking = newOvertaking(h)
+	h.seeds = newSeeds(h)
 	h.Eraser = newEraser(h)
 	h.Snapshots = newSnapshots(h, &h.cfg.Snapshots)
 	return h

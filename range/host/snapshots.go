@@ -160,6 +160,9 @@ func (s *Snapshots) Install(group uint64, in *raftgroup.Install) {
 			s.mu.Unlock()
 			err = s.h.Readers.Replacing(right)
 		}
+		if h := i.in.Header(); err == nil && old == nil {
+			err = s.h.Eraser.sweeper.sweepLost(h.Span, h.Lost)
+		}
 		if err == nil {
 			err = s.put(i, in)
 		}

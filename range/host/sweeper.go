@@ -100,9 +100,20 @@ func (s *sweeper) step(at *mvcc.IndexSweep, stale func(key []byte) bool) (done b
 
 // sweepNow makes a whole pass for a reserved span. The rows of a corrupt replica may be wrong, so
 // they must be gone before good versions arrive.
-func (s *sweeper) sweepNow(span rangepb.Span) (err error) {
+func (s *sweeper) sweepNow(span rangepb.Span) error { return s.sweepFrom(mvcc.IndexSweep{}, span) }
+
+// sweepLost removes the rows that changes which a recovery has lost may have left of a reserved span (R21). A
+// compaction would take them for proof that the versions which are about to arrive are superseded.
+func (s *sweeper) sweepLost(span rangepb.Span, lost *rangepb.LostRevisions) error {
+	if lost == nil {
+		return nil
+	}
+	return s.sweepFrom(mvcc.EventSweep(lost.After+1, lost.UpTo), span)
+}
+
+// sweepFrom completes a pass for a reserved span that has no versions.
+func (s *sweeper) sweepFrom(at mvcc.IndexSweep, span rangepb.Span) (err error) {
 	breaks := s.h.Snapshots.cfg.Engine.Breaks()
-	var at mvcc.IndexSweep
 	for done := false; !done && err == nil; breaks.Rest() {
 		done, err = s.step(&at, span.Contains)
 	}

@@ -123,6 +123,21 @@ func BootstrapWithLearners(r pebble.Reader, b *pebble.Batch, id uint64, voters, 
 	)
 }
 
+// StageFirstEntries gives a group entries of InitialTerm, in the batch of its Bootstrap. Its first leader commits them.
+// The group must have only one replica.
+func StageFirstEntries(b *pebble.Batch, id uint64, data [][]byte) error {
+	for i := range data {
+		e := &raftpb.Entry{Term: new(uint64(InitialTerm)), Data: data[i]}
+		key := durable.LogEntryKey(id, InitialIndex+1+uint64(i))
+		row := make([]byte, entryRowSize(e))
+		putEntry(row, key, e)
+		if err := b.Set(key, row, nil); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // ReadApplied returns the applied state of a group without loading it, or
 // ErrNotFound. Safe for concurrent use.
 func ReadApplied(r pebble.Reader, id uint64) (Applied, error) {

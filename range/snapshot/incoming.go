@@ -192,6 +192,7 @@ func (in *Incoming) addGroupRow(key, value []byte) error {
 			return fmt.Errorf("%w: descriptor %v, announced was %v", ErrStream, desc, in.header.Span)
 		}
 		in.descriptor, in.header.Epoch = true, desc.Epoch
+		in.header.Lost = desc.Lost
 		if value, err = in.clipStream(desc, value); err != nil {
 			return err
 		}

@@ -69,6 +69,8 @@ type Header struct {
 	// Epoch is the range's. The receiver takes it from the descriptor, which comes before the
 	// versions; it is 0 until then.
 	Epoch uint64
+	// Lost is that of the descriptor, and is known with Epoch.
+	Lost *rangepb.LostRevisions
 	// DiskBytes estimates what the versions take on the sender's disk. It is 0 if they are few.
 	// It travels in the message's RejectHint, which raft does not read in a snapshot.
 	DiskBytes int64

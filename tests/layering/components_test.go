@@ -17,7 +17,7 @@ var components = []string{
 	"internal/availability", "internal/capacity/monitor", "internal/tenancy", "internal/usage",
 	"placement", "placement/client", "placement/membership",
 	"placement/autocompact", "placement/catchup", "placement/expiry", "placement/leaders", "placement/retention",
-	"proxy/admission", "proxy/check", "proxy/move", "proxy/quota", "proxy/stall", "proxy/standby", "proxy/watch",
+	"proxy/admission", "proxy/check", "proxy/move", "proxy/quota", "proxy/rangerecovery", "proxy/stall", "proxy/standby", "proxy/watch",
 	"range/compactor", "range/integrity", "range/metagroup", "range/stats",
 }
 

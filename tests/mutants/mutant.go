@@ -31,7 +31,7 @@ type mutant struct {
 type edit struct{ file, old, new string }
 
 func allMutants() []mutant {
-	return slices.Concat(protocolMutants, tenantMutants, moveMutants, copyMutants, historyMutants, retentionMutants, availabilityMutants, waitMutants, scaleMutants, version4Mutants, memberMutants, depositMutants, deletionMutants, shortcutMutants, slipMutants, blindMutants)
+	return slices.Concat(protocolMutants, tenantMutants, moveMutants, copyMutants, historyMutants, retentionMutants, availabilityMutants, waitMutants, scaleMutants, version4Mutants, memberMutants, depositMutants, recoveryMutants, deletionMutants, shortcutMutants, slipMutants, blindMutants)
 }
 
 // apply returns the changed files by their paths in the module at root.

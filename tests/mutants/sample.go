@@ -27,6 +27,7 @@ var sampleWorlds = map[string]string{
 	"import-renumbers-keys":          "-with tenant-moves",
 	"import-beside-move":             "-with live-move",
 	"fence-without-consent":          "-with tenant-moves",
+	"recovery-trusts-survivor":       "-only -with range-recovery,splits",
 	"fence-never-lifts":              "",
 	"absent-follower-is-near":        "-with outage,no-spares",
 	"old-snapshot-keeps-span":        "-with outage,short-logs,splits",

@@ -22,8 +22,9 @@ const (
 	longestAvoidance = 4 * time.Minute
 )
 
-// attritionOptions are the features of the same names.
-type attritionOptions struct{ halfWorking, zoneLoss, wipedFounders bool }
+// attritionOptions are the features of the same names. rangeRecovery has a phase of its own, and needs only
+// the three replicas that this one leaves.
+type attritionOptions struct{ halfWorking, zoneLoss, wipedFounders, rangeRecovery bool }
 
 func (o attritionOptions) any() bool { return o != attritionOptions{} }
 

@@ -250,7 +250,7 @@ func (d drawing) cluster(o *Options) {
 		}
 		o.PartialCuts = oneOf(d.Case, "partial cuts", true, true, true, false)
 		o.HeavyRate = oneOf[int64](d.Case, "heavy rate", 0, 40, 150, 800, 800)
-	case d.has(halfWorking), d.has(wipedFounders):
+	case d.has(halfWorking), d.has(wipedFounders), d.has(rangeRecovery):
 		o.Nodes, o.Replicas = 5, 3
 	case d.has(spareNodes):
 		o.Nodes, o.Replicas = oneOf(d.Case, "nodes with spares", 4, 4, 5), 3
@@ -303,7 +303,7 @@ func (d drawing) operations(o *Options) {
 	if o.Scatter || d.has(lostRanges) { // They need a mover.
 		o.Moves = max(o.Moves, 1)
 	}
-	if o.attrition = (attritionOptions{d.has(halfWorking), d.has(zoneLoss), d.has(wipedFounders)}); o.attrition.any() {
+	if o.attrition = (attritionOptions{d.has(halfWorking), d.has(zoneLoss), d.has(wipedFounders), d.has(rangeRecovery)}); o.attrition.any() {
 		o.Moves = max(o.Moves, 1)
 	}
 	if d.has(memberChanges) {

@@ -63,7 +63,8 @@ const (
 	lastingOutage  Feature = "outage"
 	longOutage     Feature = "long-outage"
 	lostRanges     Feature = "lost-ranges"
-	halfWorking    Feature = "half-working" // a member fails, but keeps answering the sequencer
+	rangeRecovery  Feature = "range-recovery" // ranges lose their quorum for good, and are recovered while the others serve
+	halfWorking    Feature = "half-working"   // a member fails, but keeps answering the sequencer
 	zoneLoss       Feature = "zone-loss"
 	wipedFounders  Feature = "wiped-founders" // a majority of the founders bootstraps a second cluster
 	lowThresholds  Feature = "thresholds"     // the product's shortcuts begin at tiny sizes
@@ -137,6 +138,9 @@ var featureRules = []featureRule{
 		followSource, splits, balancer, rests, prefixQuotas, authUse, lowMemory, writePressure, memberChanges, recoveries,
 	}},
 	{feature: lostRanges, percent: 6, needs: []Feature{lastingOutage, spareNodes, splits}, excludes: []Feature{joins, followSource, lateFounder, wipes}},
+	{feature: rangeRecovery, percent: 3, long: true, needs: []Feature{spareNodes}, excludes: []Feature{
+		joins, followSource, divergence, memberChanges, recoveries, rehearsing, backupSchedule, placementRules, tenantMoves, derivedDamage, wipes,
+	}},
 	{feature: autoSplits, percent: 10, needs: []Feature{moves}, excludes: []Feature{ballast}},
 	{feature: moves, percent: 45, needs: []Feature{spareNodes}, excludes: []Feature{joins}},
 	{feature: memberChanges, percent: 6, excludes: []Feature{joins}},

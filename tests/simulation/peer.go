@@ -267,6 +267,8 @@ func (p *peer) Call(method string, in, out proto.Message, done func(error)) (can
 			p.to.serveHash(x, m, out)
 		case *placementpb.MarkCorruptRequest:
 			x.answer(out, &placementpb.MarkCorruptResponse{}, core.Integrity.Hasher.MarkCorrupt(m))
+		case *placementpb.RecoveryCall:
+			core.Ranges.Recover(proto.CloneOf(m), func(r *placementpb.RecoveryAnswer, err error) { x.answer(out, r, err) })
 		default:
 			result, err := p.to.handle(method, in)
 			x.answer(out, result, err)

@@ -106,6 +106,12 @@ const (
 	caughtUp
 	resumedWithoutFeed
 	acceptedRisk
+	recoveredFromReplica
+	recoveredFromBackup
+	recoveredEmpty
+	recoveredOverSplit
+	namedLoss
+	relistedAfterRecovery
 	sightingCount
 )
 
@@ -141,6 +147,8 @@ var sightingNames = [sightingCount]string{
 	"watchers served before a held deletion", "serializable read outside the scope and of a lagging replica",
 	"watcher that caught up with steady writes to a remote range", "stopped client that reads again after its feed has ended",
 	"step that survives fewer failures, as accepted",
+	"range recovered from a replica", "range recovered from a backup", "range recovered empty", "recovery from a replica that missed a split",
+	"change lost by a recovery that named it", "watcher that lists again after a recovery",
 }
 
 // sightings watches the messages between nodes for rare states, and passes them to the aimer.

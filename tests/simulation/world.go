@@ -455,7 +455,10 @@ func (w *world) play() error {
 			return err
 		}
 	}
-	return w.finish()
+	if err := w.finish(); err != nil || !w.opt.attrition.rangeRecovery {
+		return err
+	}
+	return w.runRescue()
 }
 
 func (w *world) close() error {
