@@ -58,9 +58,8 @@ type commandLine struct {
 	members []*processes.Member
 }
 
-// expect runs a command, which must end with the exit code and print the text.
-func (c commandLine) expect(code int, text, command string) string {
-	c.t.Helper()
+// command returns a command that is ready to run.
+func (c commandLine) command(command string) *exec.Cmd {
 	args := strings.Fields(command)
 	if !strings.Contains(command, "--command-timeout") {
 		args = append(args, "--command-timeout=30s")
@@ -68,9 +67,17 @@ func (c commandLine) expect(code int, text, command string) string {
 	for _, m := range c.members {
 		args = append(args, "--endpoints", m.Client, "--dial-timeout=30s")
 	}
-	var stderr strings.Builder
 	cmd := exec.CommandContext(within(c.t), compat.HawserBinary(c.t), args...)
-	cmd.Env, cmd.Stderr = []string{}, &stderr
+	cmd.Env = []string{}
+	return cmd
+}
+
+// expect runs a command, which must end with the exit code and print the text.
+func (c commandLine) expect(code int, text, command string) string {
+	c.t.Helper()
+	var stderr strings.Builder
+	cmd := c.command(command)
+	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	if cmd.ProcessState.ExitCode() != code || !strings.Contains(string(out)+stderr.String(), text) {
 		c.t.Fatalf("hawser %s: %v, want exit code %d and %q:\n%s%s", command, err, code, text, out, &stderr)
