@@ -199,6 +199,7 @@ func (r *rescue) command(n *simNode, rangeID uint64) {
 		result, err := recoverer.Recover(t, request, r.savedRows(rangepb.Span{Start: plan.Start, End: plan.End}))
 		if r.lastError = err; err == nil {
 			delete(r.unfinished, rangeID)
+			r.clients.floor = max(r.clients.floor, result.FirstRevision)
 			r.count(result)
 		}
 	})

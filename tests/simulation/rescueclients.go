@@ -38,7 +38,9 @@ type rescueClients struct {
 	w    *world
 	keys []*writtenKey
 	// named are the plans whose risks the operator has accepted.
-	named     []*adminpb.RangeRecovery
+	named []*adminpb.RangeRecovery
+	// floor is the highest of the finished recoveries. Every informer must list at or above it.
+	floor     int64
 	informers []*informer
 	inFlight  int
 	nextWrite time.Duration
@@ -246,6 +248,9 @@ func (c *rescueClients) checkKeys(present map[string]int64) error {
 
 func (c *rescueClients) checkMirrors(present map[string]int64) error {
 	for _, i := range c.informers {
+		if i.listed < c.floor {
+			return fmt.Errorf("a watcher that listed at revision %d has not listed again after the recovery at %d (R21)", i.listed, c.floor)
+		}
 		if !maps.Equal(i.mirror, present) {
 			return fmt.Errorf("a watcher that listed at revision %d and has come to %d has the keys %v, but the cluster has %v", i.listed, i.next-1, i.mirror, present)
 		}
