@@ -17,6 +17,7 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	rangeremote "github.com/hawser-kv/hawser/range/remote"
 )
 
 // This file carries the introductions of Admission over gRPC.
@@ -55,6 +56,11 @@ func callerOf(ctx context.Context) string {
 	caller, _ := peer.FromContext(ctx)
 	host, _, _ := net.SplitHostPort(caller.Addr.String())
 	return cmp.Or(host, caller.Addr.Network())
+}
+
+// subscriberOf returns who has opened a stream of feeds. Only a member has an incarnation.
+func subscriberOf(ctx context.Context) rangeremote.Subscriber {
+	return rangeremote.Subscriber{Name: callerOf(ctx), Member: len(metadata.ValueFromIncomingContext(ctx, callerIncarnation)) > 0}
 }
 
 // greet opens a stream to another node. First that is asked who it is: if it takes part with

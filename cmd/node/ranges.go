@@ -58,7 +58,7 @@ func (c *Core) openRanges() (*localRanges, error) {
 	c.cfg.storeSlack.Store(new(func() time.Duration { return time.Duration(r.Store.SlackTicks()) * c.cfg.Tick }))
 	r.Remote = remote.NewServer(remote.Config{
 		ClusterID: c.ClusterID, Ranges: r.Ranges, Transfer: r.Ranges.Leaders.Transfer, Deposit: r.Ranges.Deposit, Clock: clock, Pacer: c.cfg.pacer,
-		FeedBytes: cmp.Or(c.cfg.FeedBytes, 64<<20), Caller: callerOf,
+		FeedBytes: cmp.Or(c.cfg.FeedBytes, 64<<20), Caller: subscriberOf,
 	})
 	return r, nil
 }

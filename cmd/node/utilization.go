@@ -37,7 +37,7 @@ func (c *Core) collectLoad(s logging.Samples) {
 	s.Gauge("hawser_node_batch_cycle_seconds", "How long this node's workers and senders may wait for fuller batches. It is 0 unless the node is short of CPU.",
 		c.cfg.pacer.CycleLength().Seconds())
 	_, pressure := c.Remote.FeedLag()
-	s.Gauge("hawser_watch_write_pressure", "How far another member or a proxy is behind with the watch events that this node sends it, from 0 to 8. Each step halves the write rate of the ranges that it watches.", float64(pressure))
+	s.Gauge("hawser_watch_write_pressure", "How far another member is behind with the watch events that this node sends it, from 0 to 8. Each step halves the write rate of the ranges that it watches.", float64(pressure))
 	u := c.Statistics.Gauge.Utilization()
 	for resource, percent := range map[load.Resource]uint32{load.CPU: u.Cpu, load.Worker: u.Worker, load.Disk: u.Disk, load.Link: u.Link} {
 		s.Gauge("hawser_node_utilization_ratio", "How busy a resource of this node was in the last ten seconds: cpu, worker, disk or link. From 0.85 it is saturated.",

@@ -6,6 +6,7 @@ package spans
 import (
 	"bytes"
 	"cmp"
+	"iter"
 )
 
 // Tree keeps a value for each of some spans of keys. A span is [start, end), end
@@ -16,7 +17,7 @@ import (
 // It is a Balanced of the spans in order of start, end and place. A node knows the
 // greatest end, and the least and greatest place, of its subtree. With n spans, a
 // change goes into O(log n) nodes, and Stab into that many for each span it finds, and
-// once more. All methods return how many nodes they went into.
+// once more. Most methods return how many nodes they went into.
 //
 // The zero value is an empty tree. It keeps the slices it is given, which nobody may
 // change. Only searches are safe for concurrent use.
@@ -93,6 +94,26 @@ func stab[V any](n *Node[item[V]], key []byte, fn func(V)) (nodes int) {
 		n = n.Right
 	}
 	return nodes
+}
+
+// Overlapping yields the values of the spans that overlap [start, end) and have a place above after, in order of the spans.
+func (t *Tree[V]) Overlapping(start, end []byte, after uint64) iter.Seq[V] {
+	return func(yield func(V) bool) { overlapping(t.nodes.root, start, end, after, yield) }
+}
+
+func overlapping[V any](n *Node[item[V]], start, end []byte, after uint64, yield func(V) bool) (more bool) {
+	for ; n != nil && n.Item.greatest > after && endsAfter(n.Item.last, start); n = n.Right {
+		if !overlapping(n.Left, start, end, after, yield) {
+			return false
+		}
+		if !endsAfter(end, n.Item.start) {
+			break
+		}
+		if n.Item.place > after && endsAfter(n.Item.end, start) && !yield(n.Item.value) {
+			return false
+		}
+	}
+	return true
 }
 
 // Latest returns the value with the greatest place of the spans that overlap

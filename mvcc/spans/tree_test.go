@@ -137,6 +137,15 @@ func TestTreeFindsWhatAScanFinds(t *testing.T) {
 			start, end := anySpan(rng, most)
 			after := uint64(rng.IntN(500))
 			checkLatest(t, &tree, in, start, end, after, after+uint64(rng.IntN(1500)))
+			var want []int
+			for _, s := range slices.SortedFunc(slices.Values(in), compareSpans) {
+				if s.place > after && s.overlaps(start, end) {
+					want = append(want, s.value)
+				}
+			}
+			if got := slices.Collect(tree.Overlapping(start, end, after)); !slices.Equal(got, want) {
+				t.Fatalf("seed %d: %v overlap [%q, %q) above %d, want %v", seed, got, start, end, after, want)
+			}
 		}
 		tree.Delete([]byte("no such"), nil, 0)
 		for _, s := range in {

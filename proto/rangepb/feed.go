@@ -11,6 +11,9 @@ type FeedChunk struct {
 	// After and UpTo are a and b. UpTo is what the replica has resolved, or less if the
 	// chunk is full.
 	After, UpTo int64
+	// Filter is 0 unless the chunk comes from another node and lacks the events of keys that nobody watched. It is then
+	// the version of the FeedFilter that has left them out.
+	Filter uint64
 	// Merged marks the chunk with which a range takes over Span from its right neighbour at
 	// UpTo. It does not continue the chunk before it, and never leaves the node.
 	Merged bool

@@ -2733,7 +2733,9 @@ type FeedsRequest struct {
 	// cancel ends the feed.
 	Cancel bool `protobuf:"varint,5,opt,name=cancel,proto3" json:"cancel,omitempty"`
 	// previous is as in EventsRequest.
-	Previous      bool `protobuf:"varint,6,opt,name=previous,proto3" json:"previous,omitempty"`
+	Previous bool `protobuf:"varint,6,opt,name=previous,proto3" json:"previous,omitempty"`
+	// filter, if set, lets the replica leave out the events of other keys. Release 0.9.0 ignores it.
+	Filter        *FeedFilter `protobuf:"bytes,7,opt,name=filter,proto3" json:"filter,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2810,6 +2812,77 @@ func (x *FeedsRequest) GetPrevious() bool {
 	return false
 }
 
+func (x *FeedsRequest) GetFilter() *FeedFilter {
+	if x != nil {
+		return x.Filter
+	}
+	return nil
+}
+
+// FeedFilter has the keys whose events a subscriber wants. Deletions of spans are always sent.
+type FeedFilter struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// version is above 0, and names the filter in chunks.
+	Version uint64 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
+	// base is the version that the spans are added to, or 0 if they are all. A feed that has
+	// another version carries all events until it gets a whole filter.
+	Base          uint64     `protobuf:"varint,2,opt,name=base,proto3" json:"base,omitempty"`
+	Spans         []*KeySpan `protobuf:"bytes,3,rep,name=spans,proto3" json:"spans,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FeedFilter) Reset() {
+	*x = FeedFilter{}
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[39]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FeedFilter) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FeedFilter) ProtoMessage() {}
+
+func (x *FeedFilter) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[39]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FeedFilter.ProtoReflect.Descriptor instead.
+func (*FeedFilter) Descriptor() ([]byte, []int) {
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{39}
+}
+
+func (x *FeedFilter) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *FeedFilter) GetBase() uint64 {
+	if x != nil {
+		return x.Base
+	}
+	return 0
+}
+
+func (x *FeedFilter) GetSpans() []*KeySpan {
+	if x != nil {
+		return x.Spans
+	}
+	return nil
+}
+
 // FeedsResponse is about one range: a chunk, or what its history lacks, or why the feed
 // has ended.
 type FeedsResponse struct {
@@ -2827,7 +2900,7 @@ type FeedsResponse struct {
 
 func (x *FeedsResponse) Reset() {
 	*x = FeedsResponse{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[39]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2839,7 +2912,7 @@ func (x *FeedsResponse) String() string {
 func (*FeedsResponse) ProtoMessage() {}
 
 func (x *FeedsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[39]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2852,7 +2925,7 @@ func (x *FeedsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedsResponse.ProtoReflect.Descriptor instead.
 func (*FeedsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{39}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *FeedsResponse) GetRangeId() uint64 {
@@ -2926,14 +2999,16 @@ type Chunk struct {
 	UpTo   int64                  `protobuf:"varint,3,opt,name=up_to,json=upTo,proto3" json:"up_to,omitempty"`
 	Events []byte                 `protobuf:"bytes,4,opt,name=events,proto3" json:"events,omitempty"`
 	// skipped: the events are not here, but in the history of the replica.
-	Skipped       bool `protobuf:"varint,5,opt,name=skipped,proto3" json:"skipped,omitempty"`
+	Skipped bool `protobuf:"varint,5,opt,name=skipped,proto3" json:"skipped,omitempty"`
+	// filter is the version of the FeedFilter that has left out events, or 0 if none are.
+	Filter        uint64 `protobuf:"varint,6,opt,name=filter,proto3" json:"filter,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Chunk) Reset() {
 	*x = Chunk{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[40]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2945,7 +3020,7 @@ func (x *Chunk) String() string {
 func (*Chunk) ProtoMessage() {}
 
 func (x *Chunk) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[40]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2958,7 +3033,7 @@ func (x *Chunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Chunk.ProtoReflect.Descriptor instead.
 func (*Chunk) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{40}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Chunk) GetSpan() *KeySpan {
@@ -2996,6 +3071,13 @@ func (x *Chunk) GetSkipped() bool {
 	return false
 }
 
+func (x *Chunk) GetFilter() uint64 {
+	if x != nil {
+		return x.Filter
+	}
+	return 0
+}
+
 // Pending are the deletions of spans whose events the history of the replica does not
 // have yet, all of them; it replaces what was said before.
 type Pending struct {
@@ -3007,7 +3089,7 @@ type Pending struct {
 
 func (x *Pending) Reset() {
 	*x = Pending{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[41]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3019,7 +3101,7 @@ func (x *Pending) String() string {
 func (*Pending) ProtoMessage() {}
 
 func (x *Pending) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[41]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3032,7 +3114,7 @@ func (x *Pending) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pending.ProtoReflect.Descriptor instead.
 func (*Pending) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{41}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Pending) GetSpans() []*PendingSpan {
@@ -3052,7 +3134,7 @@ type PendingSpan struct {
 
 func (x *PendingSpan) Reset() {
 	*x = PendingSpan{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[42]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3064,7 +3146,7 @@ func (x *PendingSpan) String() string {
 func (*PendingSpan) ProtoMessage() {}
 
 func (x *PendingSpan) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[42]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3077,7 +3159,7 @@ func (x *PendingSpan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PendingSpan.ProtoReflect.Descriptor instead.
 func (*PendingSpan) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{42}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *PendingSpan) GetSpan() *KeySpan {
@@ -3102,7 +3184,7 @@ type PingRequest struct {
 
 func (x *PingRequest) Reset() {
 	*x = PingRequest{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[43]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3114,7 +3196,7 @@ func (x *PingRequest) String() string {
 func (*PingRequest) ProtoMessage() {}
 
 func (x *PingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[43]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3127,7 +3209,7 @@ func (x *PingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingRequest.ProtoReflect.Descriptor instead.
 func (*PingRequest) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{43}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{44}
 }
 
 type PingResponse struct {
@@ -3138,7 +3220,7 @@ type PingResponse struct {
 
 func (x *PingResponse) Reset() {
 	*x = PingResponse{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[44]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3150,7 +3232,7 @@ func (x *PingResponse) String() string {
 func (*PingResponse) ProtoMessage() {}
 
 func (x *PingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[44]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3163,7 +3245,7 @@ func (x *PingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingResponse.ProtoReflect.Descriptor instead.
 func (*PingResponse) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{44}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{45}
 }
 
 type VersionsRequest struct {
@@ -3179,7 +3261,7 @@ type VersionsRequest struct {
 
 func (x *VersionsRequest) Reset() {
 	*x = VersionsRequest{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[45]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3191,7 +3273,7 @@ func (x *VersionsRequest) String() string {
 func (*VersionsRequest) ProtoMessage() {}
 
 func (x *VersionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[45]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3204,7 +3286,7 @@ func (x *VersionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionsRequest.ProtoReflect.Descriptor instead.
 func (*VersionsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{45}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *VersionsRequest) GetClusterId() uint64 {
@@ -3250,7 +3332,7 @@ type VersionsResponse struct {
 
 func (x *VersionsResponse) Reset() {
 	*x = VersionsResponse{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[46]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3262,7 +3344,7 @@ func (x *VersionsResponse) String() string {
 func (*VersionsResponse) ProtoMessage() {}
 
 func (x *VersionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[46]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3275,7 +3357,7 @@ func (x *VersionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionsResponse.ProtoReflect.Descriptor instead.
 func (*VersionsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{46}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *VersionsResponse) GetFailure() *Failure {
@@ -3504,7 +3586,7 @@ const file_proto_rangepb_ranges_proto_rawDesc = "" +
 	"\x06events\x18\x02 \x01(\fR\x06events\x12#\n" +
 	"\rnext_revision\x18\x03 \x01(\x03R\fnextRevision\x12\x19\n" +
 	"\bnext_sub\x18\x04 \x01(\rR\anextSub\x121\n" +
-	"\apending\x18\x06 \x01(\v2\x17.hawser.rangepb.PendingR\apendingJ\x04\b\x05\x10\x06\"\xa8\x01\n" +
+	"\apending\x18\x06 \x01(\v2\x17.hawser.rangepb.PendingR\apendingJ\x04\b\x05\x10\x06\"\xdc\x01\n" +
 	"\fFeedsRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x19\n" +
@@ -3512,19 +3594,26 @@ const file_proto_rangepb_ranges_proto_rawDesc = "" +
 	"\x05epoch\x18\x03 \x01(\x04R\x05epoch\x12\x14\n" +
 	"\x05after\x18\x04 \x01(\x03R\x05after\x12\x16\n" +
 	"\x06cancel\x18\x05 \x01(\bR\x06cancel\x12\x1a\n" +
-	"\bprevious\x18\x06 \x01(\bR\bprevious\"\xc7\x01\n" +
+	"\bprevious\x18\x06 \x01(\bR\bprevious\x122\n" +
+	"\x06filter\x18\a \x01(\v2\x1a.hawser.rangepb.FeedFilterR\x06filter\"i\n" +
+	"\n" +
+	"FeedFilter\x12\x18\n" +
+	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x12\n" +
+	"\x04base\x18\x02 \x01(\x04R\x04base\x12-\n" +
+	"\x05spans\x18\x03 \x03(\v2\x17.hawser.rangepb.KeySpanR\x05spans\"\xc7\x01\n" +
 	"\rFeedsResponse\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12-\n" +
 	"\x05chunk\x18\x02 \x01(\v2\x15.hawser.rangepb.ChunkH\x00R\x05chunk\x123\n" +
 	"\apending\x18\x03 \x01(\v2\x17.hawser.rangepb.PendingH\x00R\apending\x12/\n" +
 	"\x05ended\x18\x04 \x01(\v2\x17.hawser.rangepb.FailureH\x00R\x05endedB\x06\n" +
-	"\x04body\"\x91\x01\n" +
+	"\x04body\"\xa9\x01\n" +
 	"\x05Chunk\x12+\n" +
 	"\x04span\x18\x01 \x01(\v2\x17.hawser.rangepb.KeySpanR\x04span\x12\x14\n" +
 	"\x05after\x18\x02 \x01(\x03R\x05after\x12\x13\n" +
 	"\x05up_to\x18\x03 \x01(\x03R\x04upTo\x12\x16\n" +
 	"\x06events\x18\x04 \x01(\fR\x06events\x12\x18\n" +
-	"\askipped\x18\x05 \x01(\bR\askipped\"<\n" +
+	"\askipped\x18\x05 \x01(\bR\askipped\x12\x16\n" +
+	"\x06filter\x18\x06 \x01(\x04R\x06filter\"<\n" +
 	"\aPending\x121\n" +
 	"\x05spans\x18\x01 \x03(\v2\x1b.hawser.rangepb.PendingSpanR\x05spans\"V\n" +
 	"\vPendingSpan\x12+\n" +
@@ -3582,7 +3671,7 @@ func file_proto_rangepb_ranges_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_rangepb_ranges_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_proto_rangepb_ranges_proto_msgTypes = make([]protoimpl.MessageInfo, 47)
+var file_proto_rangepb_ranges_proto_msgTypes = make([]protoimpl.MessageInfo, 48)
 var file_proto_rangepb_ranges_proto_goTypes = []any{
 	(Refusal)(0),                   // 0: hawser.rangepb.Refusal
 	(*KeySpan)(nil),                // 1: hawser.rangepb.KeySpan
@@ -3624,18 +3713,19 @@ var file_proto_rangepb_ranges_proto_goTypes = []any{
 	(*EventsRequest)(nil),          // 37: hawser.rangepb.EventsRequest
 	(*EventsResponse)(nil),         // 38: hawser.rangepb.EventsResponse
 	(*FeedsRequest)(nil),           // 39: hawser.rangepb.FeedsRequest
-	(*FeedsResponse)(nil),          // 40: hawser.rangepb.FeedsResponse
-	(*Chunk)(nil),                  // 41: hawser.rangepb.Chunk
-	(*Pending)(nil),                // 42: hawser.rangepb.Pending
-	(*PendingSpan)(nil),            // 43: hawser.rangepb.PendingSpan
-	(*PingRequest)(nil),            // 44: hawser.rangepb.PingRequest
-	(*PingResponse)(nil),           // 45: hawser.rangepb.PingResponse
-	(*VersionsRequest)(nil),        // 46: hawser.rangepb.VersionsRequest
-	(*VersionsResponse)(nil),       // 47: hawser.rangepb.VersionsResponse
-	(*RangeDescriptor)(nil),        // 48: hawser.rangepb.RangeDescriptor
+	(*FeedFilter)(nil),             // 40: hawser.rangepb.FeedFilter
+	(*FeedsResponse)(nil),          // 41: hawser.rangepb.FeedsResponse
+	(*Chunk)(nil),                  // 42: hawser.rangepb.Chunk
+	(*Pending)(nil),                // 43: hawser.rangepb.Pending
+	(*PendingSpan)(nil),            // 44: hawser.rangepb.PendingSpan
+	(*PingRequest)(nil),            // 45: hawser.rangepb.PingRequest
+	(*PingResponse)(nil),           // 46: hawser.rangepb.PingResponse
+	(*VersionsRequest)(nil),        // 47: hawser.rangepb.VersionsRequest
+	(*VersionsResponse)(nil),       // 48: hawser.rangepb.VersionsResponse
+	(*RangeDescriptor)(nil),        // 49: hawser.rangepb.RangeDescriptor
 }
 var file_proto_rangepb_ranges_proto_depIdxs = []int32{
-	48, // 0: hawser.rangepb.RangeError.descriptors:type_name -> hawser.rangepb.RangeDescriptor
+	49, // 0: hawser.rangepb.RangeError.descriptors:type_name -> hawser.rangepb.RangeDescriptor
 	2,  // 1: hawser.rangepb.Failure.error:type_name -> hawser.rangepb.RangeError
 	0,  // 2: hawser.rangepb.Failure.refusal:type_name -> hawser.rangepb.Refusal
 	1,  // 3: hawser.rangepb.PieceRef.span:type_name -> hawser.rangepb.KeySpan
@@ -3668,48 +3758,50 @@ var file_proto_rangepb_ranges_proto_depIdxs = []int32{
 	3,  // 30: hawser.rangepb.TransferLeaderResponse.failure:type_name -> hawser.rangepb.Failure
 	5,  // 31: hawser.rangepb.EventsRequest.pieces:type_name -> hawser.rangepb.PieceRef
 	3,  // 32: hawser.rangepb.EventsResponse.failure:type_name -> hawser.rangepb.Failure
-	42, // 33: hawser.rangepb.EventsResponse.pending:type_name -> hawser.rangepb.Pending
-	41, // 34: hawser.rangepb.FeedsResponse.chunk:type_name -> hawser.rangepb.Chunk
-	42, // 35: hawser.rangepb.FeedsResponse.pending:type_name -> hawser.rangepb.Pending
-	3,  // 36: hawser.rangepb.FeedsResponse.ended:type_name -> hawser.rangepb.Failure
-	1,  // 37: hawser.rangepb.Chunk.span:type_name -> hawser.rangepb.KeySpan
-	43, // 38: hawser.rangepb.Pending.spans:type_name -> hawser.rangepb.PendingSpan
-	1,  // 39: hawser.rangepb.PendingSpan.span:type_name -> hawser.rangepb.KeySpan
-	5,  // 40: hawser.rangepb.VersionsRequest.pieces:type_name -> hawser.rangepb.PieceRef
-	3,  // 41: hawser.rangepb.VersionsResponse.failure:type_name -> hawser.rangepb.Failure
-	15, // 42: hawser.rangepb.Latching.Latches:input_type -> hawser.rangepb.LatchesRequest
-	8,  // 43: hawser.rangepb.Ranges.Writes:input_type -> hawser.rangepb.WritesRequest
-	19, // 44: hawser.rangepb.Ranges.Unlatch:input_type -> hawser.rangepb.UnlatchRequest
-	21, // 45: hawser.rangepb.Ranges.Await:input_type -> hawser.rangepb.AwaitRequest
-	24, // 46: hawser.rangepb.Ranges.Read:input_type -> hawser.rangepb.ReadRequest
-	27, // 47: hawser.rangepb.Ranges.Hash:input_type -> hawser.rangepb.HashRequest
-	29, // 48: hawser.rangepb.Ranges.HalfKey:input_type -> hawser.rangepb.HalfKeyRequest
-	31, // 49: hawser.rangepb.Ranges.LeaseKeys:input_type -> hawser.rangepb.LeaseKeysRequest
-	33, // 50: hawser.rangepb.Ranges.Prod:input_type -> hawser.rangepb.ProdRequest
-	35, // 51: hawser.rangepb.Ranges.TransferLeader:input_type -> hawser.rangepb.TransferLeaderRequest
-	37, // 52: hawser.rangepb.Ranges.Events:input_type -> hawser.rangepb.EventsRequest
-	39, // 53: hawser.rangepb.Ranges.Feeds:input_type -> hawser.rangepb.FeedsRequest
-	44, // 54: hawser.rangepb.Ranges.Ping:input_type -> hawser.rangepb.PingRequest
-	46, // 55: hawser.rangepb.Ranges.Versions:input_type -> hawser.rangepb.VersionsRequest
-	17, // 56: hawser.rangepb.Latching.Latches:output_type -> hawser.rangepb.LatchesResponse
-	10, // 57: hawser.rangepb.Ranges.Writes:output_type -> hawser.rangepb.WritesResponse
-	20, // 58: hawser.rangepb.Ranges.Unlatch:output_type -> hawser.rangepb.UnlatchResponse
-	22, // 59: hawser.rangepb.Ranges.Await:output_type -> hawser.rangepb.AwaitResponse
-	25, // 60: hawser.rangepb.Ranges.Read:output_type -> hawser.rangepb.ReadResponse
-	28, // 61: hawser.rangepb.Ranges.Hash:output_type -> hawser.rangepb.HashResponse
-	30, // 62: hawser.rangepb.Ranges.HalfKey:output_type -> hawser.rangepb.HalfKeyResponse
-	32, // 63: hawser.rangepb.Ranges.LeaseKeys:output_type -> hawser.rangepb.LeaseKeysResponse
-	34, // 64: hawser.rangepb.Ranges.Prod:output_type -> hawser.rangepb.ProdResponse
-	36, // 65: hawser.rangepb.Ranges.TransferLeader:output_type -> hawser.rangepb.TransferLeaderResponse
-	38, // 66: hawser.rangepb.Ranges.Events:output_type -> hawser.rangepb.EventsResponse
-	40, // 67: hawser.rangepb.Ranges.Feeds:output_type -> hawser.rangepb.FeedsResponse
-	45, // 68: hawser.rangepb.Ranges.Ping:output_type -> hawser.rangepb.PingResponse
-	47, // 69: hawser.rangepb.Ranges.Versions:output_type -> hawser.rangepb.VersionsResponse
-	56, // [56:70] is the sub-list for method output_type
-	42, // [42:56] is the sub-list for method input_type
-	42, // [42:42] is the sub-list for extension type_name
-	42, // [42:42] is the sub-list for extension extendee
-	0,  // [0:42] is the sub-list for field type_name
+	43, // 33: hawser.rangepb.EventsResponse.pending:type_name -> hawser.rangepb.Pending
+	40, // 34: hawser.rangepb.FeedsRequest.filter:type_name -> hawser.rangepb.FeedFilter
+	1,  // 35: hawser.rangepb.FeedFilter.spans:type_name -> hawser.rangepb.KeySpan
+	42, // 36: hawser.rangepb.FeedsResponse.chunk:type_name -> hawser.rangepb.Chunk
+	43, // 37: hawser.rangepb.FeedsResponse.pending:type_name -> hawser.rangepb.Pending
+	3,  // 38: hawser.rangepb.FeedsResponse.ended:type_name -> hawser.rangepb.Failure
+	1,  // 39: hawser.rangepb.Chunk.span:type_name -> hawser.rangepb.KeySpan
+	44, // 40: hawser.rangepb.Pending.spans:type_name -> hawser.rangepb.PendingSpan
+	1,  // 41: hawser.rangepb.PendingSpan.span:type_name -> hawser.rangepb.KeySpan
+	5,  // 42: hawser.rangepb.VersionsRequest.pieces:type_name -> hawser.rangepb.PieceRef
+	3,  // 43: hawser.rangepb.VersionsResponse.failure:type_name -> hawser.rangepb.Failure
+	15, // 44: hawser.rangepb.Latching.Latches:input_type -> hawser.rangepb.LatchesRequest
+	8,  // 45: hawser.rangepb.Ranges.Writes:input_type -> hawser.rangepb.WritesRequest
+	19, // 46: hawser.rangepb.Ranges.Unlatch:input_type -> hawser.rangepb.UnlatchRequest
+	21, // 47: hawser.rangepb.Ranges.Await:input_type -> hawser.rangepb.AwaitRequest
+	24, // 48: hawser.rangepb.Ranges.Read:input_type -> hawser.rangepb.ReadRequest
+	27, // 49: hawser.rangepb.Ranges.Hash:input_type -> hawser.rangepb.HashRequest
+	29, // 50: hawser.rangepb.Ranges.HalfKey:input_type -> hawser.rangepb.HalfKeyRequest
+	31, // 51: hawser.rangepb.Ranges.LeaseKeys:input_type -> hawser.rangepb.LeaseKeysRequest
+	33, // 52: hawser.rangepb.Ranges.Prod:input_type -> hawser.rangepb.ProdRequest
+	35, // 53: hawser.rangepb.Ranges.TransferLeader:input_type -> hawser.rangepb.TransferLeaderRequest
+	37, // 54: hawser.rangepb.Ranges.Events:input_type -> hawser.rangepb.EventsRequest
+	39, // 55: hawser.rangepb.Ranges.Feeds:input_type -> hawser.rangepb.FeedsRequest
+	45, // 56: hawser.rangepb.Ranges.Ping:input_type -> hawser.rangepb.PingRequest
+	47, // 57: hawser.rangepb.Ranges.Versions:input_type -> hawser.rangepb.VersionsRequest
+	17, // 58: hawser.rangepb.Latching.Latches:output_type -> hawser.rangepb.LatchesResponse
+	10, // 59: hawser.rangepb.Ranges.Writes:output_type -> hawser.rangepb.WritesResponse
+	20, // 60: hawser.rangepb.Ranges.Unlatch:output_type -> hawser.rangepb.UnlatchResponse
+	22, // 61: hawser.rangepb.Ranges.Await:output_type -> hawser.rangepb.AwaitResponse
+	25, // 62: hawser.rangepb.Ranges.Read:output_type -> hawser.rangepb.ReadResponse
+	28, // 63: hawser.rangepb.Ranges.Hash:output_type -> hawser.rangepb.HashResponse
+	30, // 64: hawser.rangepb.Ranges.HalfKey:output_type -> hawser.rangepb.HalfKeyResponse
+	32, // 65: hawser.rangepb.Ranges.LeaseKeys:output_type -> hawser.rangepb.LeaseKeysResponse
+	34, // 66: hawser.rangepb.Ranges.Prod:output_type -> hawser.rangepb.ProdResponse
+	36, // 67: hawser.rangepb.Ranges.TransferLeader:output_type -> hawser.rangepb.TransferLeaderResponse
+	38, // 68: hawser.rangepb.Ranges.Events:output_type -> hawser.rangepb.EventsResponse
+	41, // 69: hawser.rangepb.Ranges.Feeds:output_type -> hawser.rangepb.FeedsResponse
+	46, // 70: hawser.rangepb.Ranges.Ping:output_type -> hawser.rangepb.PingResponse
+	48, // 71: hawser.rangepb.Ranges.Versions:output_type -> hawser.rangepb.VersionsResponse
+	58, // [58:72] is the sub-list for method output_type
+	44, // [44:58] is the sub-list for method input_type
+	44, // [44:44] is the sub-list for extension type_name
+	44, // [44:44] is the sub-list for extension extendee
+	0,  // [0:44] is the sub-list for field type_name
 }
 
 func init() { file_proto_rangepb_ranges_proto_init() }
@@ -3725,7 +3817,7 @@ func file_proto_rangepb_ranges_proto_init() {
 		(*WriteRequest_Range)(nil),
 		(*WriteRequest_RevokeLease)(nil),
 	}
-	file_proto_rangepb_ranges_proto_msgTypes[39].OneofWrappers = []any{
+	file_proto_rangepb_ranges_proto_msgTypes[40].OneofWrappers = []any{
 		(*FeedsResponse_Chunk)(nil),
 		(*FeedsResponse_Pending)(nil),
 		(*FeedsResponse_Ended)(nil),
@@ -3736,7 +3828,7 @@ func file_proto_rangepb_ranges_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_rangepb_ranges_proto_rawDesc), len(file_proto_rangepb_ranges_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   47,
+			NumMessages:   48,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -180,6 +180,25 @@ func DecodeEvents(b []byte) ([]mvcc.Event, error) {
 	return events, nil
 }
 
+// SelectEvents returns the deletions of spans among some packed events, and the events of the wanted keys. That is b
+// itself if it has no others, or is malformed.
+func SelectEvents(b []byte, wanted func(key []byte) bool) []byte {
+	var selected []byte
+	d := decoder{fields.Reader{Rest: b}}
+	from := 0 // The events from here on are wanted, and not copied yet.
+	for len(d.Rest) > 0 && !d.Bad {
+		at := len(b) - len(d.Rest)
+		if e := d.event(); !e.Span && !wanted(e.Kv.Key) {
+			selected = append(selected, b[from:at]...)
+			from = len(b) - len(d.Rest)
+		}
+	}
+	if from == 0 || d.Bad {
+		return b
+	}
+	return append(selected, b[from:]...)
+}
+
 func (d *decoder) event() (e mvcc.Event) {
 	flags := d.Byte()
 	e.Delete, e.Span = flags&eventDelete != 0, flags&eventSpan != 0

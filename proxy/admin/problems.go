@@ -85,10 +85,12 @@ func (v *clusterView) feedProblems() (found problemList) {
 	slices.Sort(names)
 	for _, name := range slices.Compact(names) {
 		p, who := &adminpb.Problem{Kind: "feed-lagging", Command: "hawser cluster status"}, "The proxy at "+name
+		effect := "delays its watchers"
 		if id, err := strconv.ParseUint(name, 16, 64); err == nil {
 			p.NodeId, who = id, "Node "+v.nodes.Label(id)
+			effect = "can slow the writes to the ranges that it watches"
 		}
-		p.Message = who + " is behind with its watch events, which can slow the writes to the ranges that it watches. Check its link and CPU, or move its watchers."
+		p.Message = who + " is behind with its watch events, which " + effect + ". Check its link and CPU, or move its watchers."
 		found = append(found, p)
 	}
 	return found

@@ -36,3 +36,6 @@ func newFeeds(r *Ranges, w Watch) *Feeds {
 }
 
 func (taken) PreviousDemand() *watch.PreviousDemand { return new(watch.PreviousDemand) }
+func (taken) SpanDemand() *watch.SpanDemand         { return new(watch.SpanDemand) }
+
+func (takenUpTo) SpanDemand() *watch.SpanDemand { return new(watch.SpanDemand) }

@@ -28,6 +28,7 @@ type feed struct {
 	stays int
 	// previous: the node was asked for previous versions.
 	previous bool
+	filter   filter
 	// pending are the deletions whose events the history lacks.
 	pending []mvcc.PendingSpan
 }

@@ -29,6 +29,8 @@ type Watch interface {
 	Loaded(span rangepb.Span, upTo int64)
 	// HistoryGrew says that EventsComplete may have grown.
 	HistoryGrew()
+	// SpanDemand returns the spans whose events the feeds carry.
+	SpanDemand() *watch.SpanDemand
 	// PreviousDemand returns the spans whose feeds carry previous versions.
 	PreviousDemand() *watch.PreviousDemand
 }
@@ -52,6 +54,8 @@ type Feeds struct {
 		streams map[uint64]*feedStream
 		// previousVersion is that of the PreviousDemand when the feeds were last compared with it.
 		previousVersion uint64
+		// ticks counts those since the filters were reviewed.
+		ticks int
 	}
 }
 
@@ -61,6 +65,7 @@ func NewFeeds(r *Ranges, watch Watch, wanted func(rangeID uint64) bool, logger *
 	r.watch = watch
 	f := &Feeds{r: r, watch: watch, wanted: wanted, log: logger}
 	f.mu.feeds, f.mu.streams = make(map[uint64]*feed), make(map[uint64]*feedStream)
+	watch.SpanDemand().Added = f.spanWatched
 	return f
 }
 
@@ -96,7 +101,7 @@ func (f *Feeds) Lost(d *rangepb.RangeDescriptor) {
 }
 
 // Tick switches the ranges whose replica here has caught up to their local feeds. Those that
-// have not after patience ticks are nudged.
+// have not after patience ticks are nudged. The filters are reviewed once in that time.
 func (f *Feeds) Tick(patience int) {
 	switched, overdue := f.r.places.tick(patience)
 	f.mu.Lock()
@@ -106,6 +111,11 @@ func (f *Feeds) Tick(patience int) {
 		}
 	}
 	f.followPreviousLocked()
+	f.mu.ticks++
+	if f.mu.ticks >= patience {
+		f.mu.ticks = 0
+		f.reviewFiltersLocked()
+	}
 	for _, s := range f.mu.streams { // in any order: each by itself
 		s.inflow.tick(patience)
 	}
@@ -155,6 +165,7 @@ func (f *Feeds) dropLocked(id uint64) {
 // nodes that are backing off, unless all are.
 func (f *Feeds) askLocked(id uint64, x *feed) {
 	x.resting = false
+	x.filter = filter{}
 	x.asks++
 	old := x.node
 	x.node = 0
@@ -281,6 +292,7 @@ func (f *Feeds) request(id, node uint64) *rangepb.FeedsRequest {
 	span := x.desc.Span()
 	x.previous = f.watch.PreviousDemand().Overlaps(span)
 	m.Epoch, m.Previous = x.desc.Epoch, x.previous
+	m.Filter = x.filter.next(f.watch.SpanDemand(), span)
 	f.mu.Unlock()
 	if m.After = f.watch.Taken(span); m.After == 0 {
 		m.After = -1
@@ -332,7 +344,7 @@ func (f *Feeds) takeChunk(id uint64, widest rangepb.Span, m *rangepb.Chunk) erro
 	if err != nil {
 		return err
 	}
-	c := rangepb.FeedChunk{RangeID: id, Span: span, After: m.GetAfter(), UpTo: m.GetUpTo()}
+	c := rangepb.FeedChunk{RangeID: id, Span: span, After: m.GetAfter(), UpTo: m.GetUpTo(), Filter: m.GetFilter()}
 	events, err := rangewire.DecodeEvents(m.GetEvents())
 	if err != nil {
 		return err

@@ -70,7 +70,7 @@ func newFeedNode(t *testing.T) *feedNode {
 		t.Fatal(err)
 	}
 	n := &feedNode{node: node{t: t, store: store}, db: db, ranges: map[uint64]*replicaState{}, pipe: bufconn.Listen(1 << 16)}
-	n.server = rangeremote.NewServer(rangeremote.Config{ClusterID: cluster, Ranges: n, FeedBytes: 1 << 10, Caller: func(context.Context) string { return "" }})
+	n.server = rangeremote.NewServer(rangeremote.Config{ClusterID: cluster, Ranges: n, FeedBytes: 1 << 10, Caller: func(context.Context) rangeremote.Subscriber { return rangeremote.Subscriber{} }})
 	n.grpc = grpc.NewServer()
 	n.server.Register(n.grpc)
 	served := make(chan struct{})

@@ -18,10 +18,7 @@ func (f *Feeds) followPreviousLocked() {
 	}
 	f.mu.previousVersion = version
 	for _, id := range f.feedsLocked(func(_ uint64, x *feed) bool { return x.previous != f.watch.PreviousDemand().Overlaps(x.desc.Span()) }) {
-		// Without a stream the feed waits for its next attempt, which asks for what is wanted then.
-		if node := f.mu.feeds[id].node; f.mu.streams[node] != nil {
-			f.wantLocked(node, id)
-		}
+		f.resubscribeLocked(id)
 	}
 }
 

@@ -84,3 +84,29 @@ func TestCompleteAtRemembersThePause(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyGroupsThatAFilterLacksReadWhatItOmits(t *testing.T) {
+	_, s, _ := remoteRanges()
+	watchFrom := func(key string, revision int64) *watcher {
+		c := s.Open()
+		c.Create(CreateRequest{Start: []byte(key), StartRevision: revision, Current: revision - 1}, AdmitAll)
+		return c.stream.watchers[0]
+	}
+	span := rangepb.Span{Start: []byte("b"), End: []byte("c")}
+	s.Loaded(span, 1)
+	s.Step()
+	known := watchFrom("b1", 2)
+	filter := s.SpanDemand().Since(0, span, func(rangepb.Span) bool { return true })
+	newer, elsewhere := watchFrom("b2", 2), watchFrom("c1", 2)
+	s.Received(rangepb.FeedChunk{RangeID: 2, Span: span, After: 1, UpTo: 2, Filter: filter}, nil)
+	beforeTheStep := watchFrom("b3", 2)
+	writeCut(s, 2, 2)
+	s.Step()
+	for w, want := range map[*watcher]bool{
+		known: false, newer: true, elsewhere: false, beforeTheStep: true, watchFrom("b4", 2): true, watchFrom("b5", 3): false,
+	} {
+		if got := w.state == stateAwaitingRead; got != want {
+			t.Errorf("the watcher of %s is %v", w.start, w.state)
+		}
+	}
+}

@@ -38,6 +38,9 @@ func (d *dispatcher) drain(in *inbox) {
 	if in.missing.upTo > 0 {
 		d.lose(in.missing)
 	}
+	if len(in.omitted) > 0 {
+		d.loseOmitted(in.omitted)
+	}
 	for i := range in.events {
 		e := newEvent(&in.events[i].Event)
 		e.remote = in.events[i].remote
@@ -106,12 +109,19 @@ func rouseFor(g *group, due []*event) {
 func (d *dispatcher) lose(missing gap) {
 	d.tails.noteLost(missing.upTo)
 	for _, g := range d.groups.all {
-		complete := d.view.completeFor(g)
-		if complete >= missing.upTo || !missing.span.Overlaps(g.span()) {
-			continue
+		if missing.span.Overlaps(g.span()) {
+			d.loseIn(g, missing.upTo)
 		}
-		d.tails.raiseFloor(g, missing.upTo)
-		g.rouse(complete, func(w *watcher) bool { return w.pos < g.floor })
-		d.view.block(g)
 	}
+}
+
+// loseIn leaves a group's events up to a revision to history, unless it has had them.
+func (d *dispatcher) loseIn(g *group, upTo int64) {
+	complete := d.view.completeFor(g)
+	if complete >= upTo {
+		return
+	}
+	d.tails.raiseFloor(g, upTo)
+	g.rouse(complete, func(w *watcher) bool { return w.pos < g.floor })
+	d.view.block(g)
 }

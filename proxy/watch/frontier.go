@@ -267,6 +267,9 @@ func (f *Frontier) Taken(s rangepb.Span) int64 {
 func (f *Frontier) take(c *rangepb.FeedChunk, events []mvcc.Event, remote bool) (fresh []mvcc.Event, moved bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	if c.Filter != 0 {
+		f.mu.inbox.omit(c)
+	}
 	if x := f.mu.byID[c.RangeID]; x != nil {
 		// This is the usual case: the chunk follows on the one before it of the same
 		// range.

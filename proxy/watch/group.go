@@ -14,6 +14,8 @@ type group struct {
 	start, end []byte // end empty: to the end of the keyspace
 	at         int    // in groupSet.all
 	members    int
+	// version is that of the SpanDemand when the group was made.
+	version uint64
 	// idle are the watchers that have had the whole tail.
 	idle alike
 	// parked are watchers that need history and wait for the frontier: there is no

@@ -1,7 +1,7 @@
 package watch
 
 // groupSet has a group for each span that is watched, and keeps the feeds of those spans running.
-// Hub.mu guards it, except for previous, which has its own lock.
+// Hub.mu guards it, except for demand and previous, which have their own locks.
 type groupSet struct {
 	frontier *Frontier
 	// demandChanged is Config.DemandChanged.
@@ -11,6 +11,7 @@ type groupSet struct {
 	// match finds the groups by their spans. all has them in an order that depends on nothing but what was called.
 	match    matcher[*group]
 	all      []*group
+	demand   SpanDemand
 	previous PreviousDemand
 }
 
@@ -30,6 +31,7 @@ func (gs *groupSet) groupOf(start, end []byte) *group {
 	g := &group{start: start, end: end, at: len(gs.all)}
 	gs.all = append(gs.all, g)
 	gs.match.add(start, end, g)
+	gs.demand.add(g)
 	skipped := gs.follow(g.span())
 	gs.tails.begin(g, skipped)
 	return g
@@ -58,6 +60,7 @@ func (gs *groupSet) remove(g *group) {
 	g.unblock()
 	gs.tails.discard(g)
 	gs.match.remove(g.start, g.end)
+	gs.demand.remove(g)
 	end := len(gs.all) - 1
 	gs.all[g.at] = gs.all[end]
 	gs.all[g.at].at = g.at

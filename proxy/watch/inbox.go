@@ -13,6 +13,8 @@ type inbox struct {
 	bytes, limit int
 	// missing covers what was skipped, or dropped for lack of room.
 	missing gap
+	// omitted has what filters have left out, by range.
+	omitted map[uint64]omission
 }
 
 type arrival struct {

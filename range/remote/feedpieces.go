@@ -3,6 +3,7 @@ package remote
 import (
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -33,6 +34,8 @@ type feedEntry struct {
 	// that wants it sets it, through readPrevious.
 	withPrevious []byte
 	readPrevious sync.Once
+	// previousBytes is the memory of withPrevious, also for a feed that has left the entry out.
+	previousBytes atomic.Int64
 	// Guarded by feeds.mu: offset is what its list had appended before it. charged is what the budget
 	// counts for it, and 0 once it has left the list.
 	offset, charged int64
@@ -70,12 +73,9 @@ func entriesOf(c rangepb.FeedChunk, events []mvcc.Event, limit int) (entries []*
 	}
 }
 
-// encoding returns the entry's events, with or without their previous versions. A version that cannot be
+// encodingWithPrevious returns the entry's events with their previous versions. A version that cannot be
 // read, such as a compacted one, is left out: the client asks for it when it needs it, and learns the reason.
-func (e *feedEntry) encoding(previous bool, ranges Ranges) []byte {
-	if !previous {
-		return e.events
-	}
+func (e *feedEntry) encodingWithPrevious(ranges Ranges) []byte {
 	e.readPrevious.Do(func() {
 		events, _ := rangewire.DecodeEvents(e.events) // The client reports what is malformed.
 		size := 0
@@ -88,6 +88,7 @@ func (e *feedEntry) encoding(previous bool, ranges Ranges) []byte {
 		}
 		if size > 0 {
 			e.withPrevious = encodeEvents(events, len(e.events)+size)
+			e.previousBytes.Store(int64(cap(e.withPrevious)))
 		}
 	})
 	if e.withPrevious == nil {
@@ -106,18 +107,26 @@ func adjoining(entries []*feedEntry) []*feedEntry {
 	return slices.Clone(entries[:n])
 }
 
-// piece joins the events of the first entries until they fill a message, and returns how many entries
-// that took. The bytes are valid until the stream's next turn.
-func (st *feedStream) piece(entries []*feedEntry, previous bool, ranges Ranges) (events []byte, n int) {
+// piece joins what the feed carries of the first entries until that fills a message, and returns how many entries
+// it took. filter is the version of the feed's filter if that has left out an event, and otherwise 0.
+// The bytes are valid until the stream's next turn.
+func (f *feed) piece(entries []*feedEntry, ranges Ranges) (events []byte, n int, filter uint64) {
+	st := f.stream
 	for st.buffer = st.buffer[:0]; n < len(entries) && len(st.buffer) < pieceBytes; n++ {
-		b := entries[n].encoding(previous, ranges)
+		b := f.filter.apply(entries[n].events)
+		if len(b) < len(entries[n].events) {
+			filter = f.filter.version
+		}
+		if f.previous && len(b) > 0 {
+			b = f.filter.apply(entries[n].encodingWithPrevious(ranges))
+		}
 		if n == 0 && (len(b) >= pieceBytes || len(entries) == 1) {
-			return b, 1
+			return b, 1, filter
 		}
 		if len(b) >= pieceBytes {
 			break // It goes alone, without a copy.
 		}
 		st.buffer = append(st.buffer, b...)
 	}
-	return st.buffer, n
+	return st.buffer, n, filter
 }

@@ -13,7 +13,7 @@ const (
 	ignoredTicks = 6000
 )
 
-// feedPressure turns the backlog of a stream into write pressure on the ranges that it follows. A
+// feedPressure turns the backlog of a member's stream into write pressure on the ranges that it follows. A
 // subscriber reads its feeds whatever its own clients do, so no client causes any.
 type feedPressure struct {
 	// lag is the backlog in steps, and level the pressure that it causes.
@@ -51,6 +51,15 @@ func (p *feedPressure) lostBacklog() {
 	}
 }
 
+// writePressure returns the pressure that the stream causes. A standalone proxy is outside the cluster, like a client,
+// and causes none.
+func (st *feedStream) writePressure() int {
+	if !st.subscriber.Member {
+		return 0
+	}
+	return st.pressure.level
+}
+
 // TickFeeds passes one heartbeat interval.
 func (s *Server) TickFeeds() {
 	s.feeds.mu.Lock()
@@ -71,7 +80,7 @@ func (s *Server) FeedPressure(rangeID uint64) (level int) {
 	defer s.feeds.mu.Unlock()
 	if l := s.feeds.mu.lists[rangeID]; l != nil {
 		for _, f := range l.feeds {
-			level = max(level, f.stream.pressure.level)
+			level = max(level, f.stream.writePressure())
 		}
 	}
 	return level
@@ -83,7 +92,7 @@ func (s *Server) FeedLag() (subscribers []string, pressure int) {
 	defer s.feeds.mu.Unlock()
 	for _, st := range s.feeds.mu.streams {
 		if st.pressure.lag > 0 {
-			subscribers, pressure = append(subscribers, st.subscriber), max(pressure, st.pressure.level)
+			subscribers, pressure = append(subscribers, st.subscriber.Name), max(pressure, st.writePressure())
 		}
 	}
 	return subscribers, pressure

@@ -34,7 +34,7 @@ const maxFeeds = 1 << 20
 
 // feedStream is the feeds of one client.
 type feedStream struct {
-	subscriber string
+	subscriber Subscriber
 	// kick says that line is no longer empty. It does not block.
 	kick func()
 	// buffer is the sender's, for the bytes of a message.
@@ -58,12 +58,13 @@ type feed struct {
 	// previous says that it wants previous versions.
 	sent     int64
 	previous bool
+	filter   feedFilter
 
 	// Guarded by feeds.mu:
 	// position is the revision after which the feed continues. What lies between sent and it is skipped.
 	position int64
-	// request is the subscription that the next turn takes up, or nil.
-	request *rangepb.FeedsRequest
+	// requests are the subscriptions that the next turn takes up. Each but the first adds to the filter of the one before.
+	requests []*rangepb.FeedsRequest
 	// span is the one that the range had at the subscription.
 	span rangepb.Span
 	// outdated: the client must say again what it has, mostly because the range has gained keys.
@@ -179,8 +180,12 @@ func (x FeedSession) Subscribe(m *rangepb.FeedsRequest) error {
 		f = &feed{rangeID: id, stream: st, list: all.mu.lists[id], position: noPosition}
 		st.feeds[id], f.list.feeds = f, append(f.list.feeds, f)
 	}
+	if m.GetFilter().GetBase() == 0 {
+		f.requests = nil
+	}
+	f.requests = append(f.requests, m)
 	// What the client knows of pending deletions may come from another replica.
-	f.request, f.pending, f.news = m, true, true
+	f.pending, f.news = true, true
 	f.lineUp()
 	return nil
 }
@@ -201,7 +206,7 @@ func (s *Server) turn(f *feed) (out []*rangepb.FeedsResponse, err error) {
 	if err := s.place(f); err != nil {
 		return nil, err
 	}
-	all, st := &s.feeds, f.stream
+	all := &s.feeds
 	all.mu.Lock()
 	entries := adjoining(f.unsent())
 	from, outdated, news := f.position, f.outdated, f.news
@@ -225,9 +230,9 @@ func (s *Server) turn(f *feed) (out []*rangepb.FeedsResponse, err error) {
 		chunk = &rangepb.Chunk{Span: &rangepb.KeySpan{Start: span.Start, End: span.End}, After: max(f.sent, 0), UpTo: from, Skipped: true}
 		entries, news = nil, true
 	case len(entries) > 0:
-		events, n := st.piece(entries, f.previous, s.cfg.Ranges)
+		events, n, filter := f.piece(entries, s.cfg.Ranges)
 		first := entries[0]
-		chunk = &rangepb.Chunk{Span: &rangepb.KeySpan{Start: first.span.Start, End: first.span.End}, After: first.after, UpTo: entries[n-1].upTo, Events: events}
+		chunk = &rangepb.Chunk{Span: &rangepb.KeySpan{Start: first.span.Start, End: first.span.End}, After: first.after, UpTo: entries[n-1].upTo, Events: events, Filter: filter}
 		entries = entries[:n]
 	}
 	if news {
@@ -242,17 +247,19 @@ func (s *Server) turn(f *feed) (out []*rangepb.FeedsResponse, err error) {
 	return out, nil
 }
 
-// place takes up a feed's new subscription, and gives it a position if it has none.
+// place takes up a feed's new subscriptions, and gives it a position if it has none.
 func (s *Server) place(f *feed) error {
 	all := &s.feeds
 	all.mu.Lock()
-	m, placed := f.request, f.position != noPosition
-	f.request = nil
+	requests, placed := f.requests, f.position != noPosition
+	f.requests = nil
 	all.mu.Unlock()
-	if m != nil {
-		f.sent, f.previous = m.GetAfter(), m.GetPrevious()
-	} else if placed {
+	if len(requests) == 0 && placed {
 		return nil
+	}
+	for _, m := range requests {
+		f.sent, f.previous = m.GetAfter(), m.GetPrevious()
+		f.filter.update(m.GetFilter())
 	}
 	span, resolved, err := s.cfg.Ranges.Replica(f.rangeID)
 	if err != nil {
@@ -260,7 +267,7 @@ func (s *Server) place(f *feed) error {
 	}
 	all.mu.Lock()
 	defer all.mu.Unlock()
-	if m != nil {
+	if len(requests) > 0 {
 		f.span = span
 	}
 	if f.position == noPosition && f.isOpen() {
@@ -281,7 +288,7 @@ func (all *feeds) advance(f *feed, sent []*feedEntry) {
 	all.trimLocked(f.list)
 	for _, e := range sent {
 		if f.previous && e.charged > 0 { // Another feed has yet to send it.
-			size := int64(entryBytes + cap(e.events) + cap(e.withPrevious))
+			size := int64(entryBytes+cap(e.events)) + e.previousBytes.Load()
 			all.mu.bytes, e.charged = all.mu.bytes+size-e.charged, size
 		}
 	}
@@ -300,7 +307,7 @@ func (s *Server) pendingNews(f *feed) ([]*rangepb.FeedsResponse, error) {
 		return nil, err
 	}
 	s.feeds.mu.Lock()
-	f.pending = len(spans) > 0 || f.request != nil
+	f.pending = len(spans) > 0 || len(f.requests) > 0
 	s.feeds.mu.Unlock()
 	if len(spans) == 0 && !told {
 		return nil, nil

@@ -108,7 +108,7 @@ type feedClient struct {
 // follow opens a stream with the feeds of some ranges, and takes its first messages.
 func (r *feedSource) follow(previous bool, ids ...uint64) *feedClient {
 	c := &feedClient{t: r.t}
-	c.FeedSession = r.server.OpenFeeds("subscriber", func() { c.kicked = true })
+	c.FeedSession = r.server.OpenFeeds(Subscriber{Name: "subscriber", Member: true}, func() { c.kicked = true })
 	r.t.Cleanup(c.Close)
 	for _, id := range ids {
 		c.ask(id, max(r.resolved[id], 1), previous)
@@ -306,4 +306,52 @@ func BenchmarkFeedOfPodsWithPreviousValues(b *testing.B) {
 			}
 		}
 	}
+}
+
+func TestAFilterLeavesOutTheEventsOfOtherKeys(t *testing.T) {
+	r := newFeedSource(t, 1<<20)
+	c := r.follow(true, 1)
+	filter := func(version, base uint64, key string) {
+		t.Helper()
+		span := &rangepb.KeySpan{Start: []byte(key), End: []byte(key + "\x00")}
+		m := &rangepb.FeedFilter{Version: version, Base: base, Spans: []*rangepb.KeySpan{span}}
+		if err := c.Subscribe(&rangepb.FeedsRequest{ClusterId: 1, RangeId: 1, After: max(r.resolved[1], 1), Previous: true, Filter: m}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	// want writes the keys a to d in one revision.
+	want := func(keys string, version uint64) {
+		t.Helper()
+		rev := max(r.resolved[1], 1) + 1
+		var events []mvcc.Event
+		for sub := range uint32(4) {
+			events = append(events, update(rev, sub, 1))
+			events[sub].Kv.Key = []byte{'a' + byte(sub)}
+		}
+		r.apply(1, rev, events...)
+		out := c.Next()
+		chunk := out[len(out)-1].GetChunk()
+		events, err := rangewire.DecodeEvents(chunk.GetEvents())
+		var got []byte
+		for _, e := range events {
+			got = append(got, e.PrevKv.GetKey()...)
+		}
+		if err != nil || string(got) != keys || chunk.Filter != version || chunk.UpTo != rev {
+			t.Fatalf("keys %q of filter %d up to %d, %v; want %q of filter %d", got, chunk.Filter, chunk.UpTo, err, keys, version)
+		}
+	}
+	filter(1, 0, "x")
+	want("", 1)
+	if r.reads > 0 {
+		t.Errorf("%d previous versions were read in vain", r.reads)
+	}
+	filter(2, 1, "b")
+	filter(5, 2, "d")
+	want("bd", 5)
+	filter(5, 0, "a")
+	want("a", 5)
+	filter(7, 6, "c") // It lacks the base.
+	want("abcd", 0)
+	filter(8, 7, "c")
+	want("abcd", 0)
 }

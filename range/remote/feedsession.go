@@ -18,9 +18,16 @@ type FeedSession struct {
 	st *feedStream
 }
 
+// Subscriber is the server that has opened a stream of feeds.
+type Subscriber struct {
+	Name string
+	// Member is false for a standalone proxy.
+	Member bool
+}
+
 // OpenFeeds starts a session. ready is called when Next has something to send; it must not
 // block or call the session.
-func (s *Server) OpenFeeds(subscriber string, ready func()) FeedSession {
+func (s *Server) OpenFeeds(subscriber Subscriber, ready func()) FeedSession {
 	st := &feedStream{subscriber: subscriber, kick: ready, feeds: make(map[uint64]*feed)}
 	s.feeds.mu.Lock()
 	defer s.feeds.mu.Unlock()

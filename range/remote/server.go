@@ -82,7 +82,7 @@ type Config struct {
 	// FeedBytes bounds the events that wait to be sent in feeds.
 	FeedBytes int64
 	// Caller names the node or proxy that has opened a stream.
-	Caller func(context.Context) string
+	Caller func(context.Context) Subscriber
 }
 
 // Server serves the ranges of a node to others.

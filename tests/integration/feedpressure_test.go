@@ -28,6 +28,7 @@ type feedLink struct {
 	turns  *time.Ticker
 	slow   atomic.Bool
 	skips  atomic.Int64
+	bytes  atomic.Int64
 	paused sync.Mutex
 }
 
@@ -43,6 +44,7 @@ func (s linkedStream) SendMsg(m any) error {
 		if s.link.slow.Load() {
 			<-s.link.turns.C
 		}
+		s.link.bytes.Add(int64(len(m.GetChunk().GetEvents())))
 		if m.GetChunk().GetSkipped() {
 			s.link.skips.Add(1)
 		}
@@ -50,8 +52,17 @@ func (s linkedStream) SendMsg(m any) error {
 	return s.ServerStream.SendMsg(m)
 }
 
+// proxyBehind starts a proxy that gets its feeds from a node through the link.
+func (l *feedLink) proxyBehind(t *testing.T, n *testcluster.Node) *testcluster.Dataless {
+	return testcluster.StartDataless(t, n, testcluster.DatalessOptions{NodeOptions: []grpc.ServerOption{
+		grpc.StreamInterceptor(func(server any, s grpc.ServerStream, _ *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
+			return handle(server, linkedStream{s, l})
+		}),
+	}})
+}
+
 // The writer offers five times what the link carries, for twice the budget of the lists. One client of the proxy never reads.
-func TestALaggingFeedSlowsWritersAndIsNamed(t *testing.T) {
+func TestALaggingProxyIsNamedAndSlowsNoWriter(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes ten seconds")
 	}
@@ -59,11 +70,7 @@ func TestALaggingFeedSlowsWritersAndIsNamed(t *testing.T) {
 	const budget, valueBytes = 8 << 20, 64 << 10
 	link := &feedLink{turns: time.NewTicker(30 * time.Millisecond)}
 	n := testcluster.Start(t, testcluster.Options{Tune: func(c *node.CoreConfig) { c.FeedBytes = budget }})
-	p := testcluster.StartDataless(t, n, testcluster.DatalessOptions{NodeOptions: []grpc.ServerOption{
-		grpc.StreamInterceptor(func(server any, s grpc.ServerStream, _ *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
-			return handle(server, linkedStream{s, link})
-		}),
-	}})
+	p := link.proxyBehind(t, n)
 	ctx, writer := t.Context(), n.Client()
 	stopped, err := pb.NewWatchClient(p.Client().ActiveConnection()).Watch(ctx)
 	if err == nil {
@@ -93,16 +100,18 @@ func TestALaggingFeedSlowsWritersAndIsNamed(t *testing.T) {
 			}
 		}
 	}
-	await := func(named, pressed bool, meanwhile int) {
+	await := func(named bool, meanwhile int) {
 		t.Helper()
-		testcluster.Wait(t, func() string { return fmt.Sprintf("named: %t, pressure: %t", named, pressed) }, func() bool {
+		testcluster.Wait(t, func() string { return fmt.Sprintf("named: %t", named) }, func() bool {
 			write(meanwhile)
 			status, _ := adminpb.NewAdminClient(writer.ActiveConnection()).ClusterStatus(ctx, &adminpb.ClusterStatusRequest{})
 			lags := slices.ContainsFunc(status.GetProblems(), func(p *adminpb.Problem) bool {
 				return p.Kind == "feed-lagging" && strings.HasPrefix(p.Message, "The proxy at bufconn ")
 			})
-			metrics := exchangeHTTP(t, "http://"+n.Inside().ClientAddr()+"/metrics", "")
-			return lags == named && strings.Contains(metrics, "\nhawser_watch_write_pressure 0\n") != pressed
+			if pressesWriters(t, n) {
+				t.Fatal("the proxy slows the writers")
+			}
+			return lags == named
 		})
 	}
 	write(valueBytes)
@@ -110,24 +119,29 @@ func TestALaggingFeedSlowsWritersAndIsNamed(t *testing.T) {
 
 	link.skips.Store(0)
 	link.slow.Store(true)
-	await(true, true, 4*valueBytes)
+	await(true, 4*valueBytes)
 	write(2 * budget)
 	link.slow.Store(false)
-	if receive(); link.skips.Load() > 0 {
-		t.Errorf("the feed has left events to history %d times", link.skips.Load())
+	if receive(); link.skips.Load() == 0 {
+		t.Error("the writers have waited for the feed")
 	}
-	await(false, false, 4*valueBytes)
+	await(false, 4*valueBytes)
 
+	link.skips.Store(0)
 	func() {
 		link.paused.Lock()
 		defer link.paused.Unlock()
 		write(budget / 2)
-		await(true, false, 0)
+		await(true, 0)
 		write(budget)
 	}()
 	if receive(); link.skips.Load() == 0 {
 		t.Error("the list has outgrown its budget")
 	}
+}
+
+func pressesWriters(t *testing.T, n *testcluster.Node) bool {
+	return !strings.Contains(exchangeHTTP(t, "http://"+n.Inside().ClientAddr()+"/metrics", ""), "\nhawser_watch_write_pressure 0\n")
 }
 
 // linkedPeers, linkedConn and linkedClientStream make a member receive its feeds through a link.
@@ -163,7 +177,7 @@ func (s linkedClientStream) RecvMsg(m any) error {
 	return s.ClientStream.RecvMsg(m)
 }
 
-func TestALaggingMemberIsNamed(t *testing.T) {
+func TestALaggingMemberIsNamedAndSlowsWriters(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes five seconds")
 	}
@@ -194,7 +208,7 @@ func TestALaggingMemberIsNamed(t *testing.T) {
 			written++
 		}
 		named = lagging(st)
-		return len(named) > 0
+		return len(named) > 0 && slices.ContainsFunc(e.Nodes, func(n *testcluster.Node) bool { return pressesWriters(t, n) })
 	})
 	name := fmt.Sprintf(`"n%d"`, 1+slices.Index(e.Nodes, spare))
 	if p := named[0]; len(named) != 1 || p.NodeId != idOf(spare) || !strings.HasPrefix(p.Message, "Node "+name+" ") {

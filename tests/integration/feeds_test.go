@@ -1,7 +1,9 @@
 package integration
 
 import (
+	"context"
 	"fmt"
+	"strings"
 	"testing"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -78,4 +80,52 @@ func TestFeedsFollowWatchers(t *testing.T) {
 	put("c8")
 	expect(w, "b2", "b3", "a2", "c8")
 	feeds(5)
+}
+
+func TestAFeedCarriesOnlyTheWatchedSpans(t *testing.T) {
+	t.Parallel()
+	const valueBytes = 20_000
+	n, link := testcluster.Start(t, testcluster.Options{}), new(feedLink)
+	ctx, writer, proxied := t.Context(), n.Client(), link.proxyBehind(t, n).Client()
+	quiet := createdWatch(ctx, t, proxied, "quiet")
+	var revisions []int64
+	// round writes three keys in one revision, and returns the bytes that the feed has carried for it.
+	round := func() int64 {
+		t.Helper()
+		before, value := link.bytes.Load(), strings.Repeat("v", valueBytes)
+		r, err := writer.Txn(ctx).Then(clientv3.OpPut("busy", value), clientv3.OpPut("quiet", ""), clientv3.OpPut("unwatched", value)).Commit()
+		if err != nil {
+			t.Fatal(err)
+		}
+		revisions = append(revisions, r.Header.Revision)
+		if got := deadline.Receive(t, quiet); len(got.Events) != 1 || got.Events[0].Kv.ModRevision != r.Header.Revision {
+			t.Fatalf("the quiet watcher gets %v for revision %d", got, r.Header.Revision)
+		}
+		return link.bytes.Load() - before
+	}
+	for range 10 {
+		if bytes := round(); bytes >= valueBytes {
+			t.Fatalf("the feed has carried %d bytes for an empty value", bytes)
+		}
+	}
+
+	// A watcher of what was left out misses nothing, and the feed then carries its key until it leaves.
+	busyCtx, leave := context.WithCancel(ctx)
+	defer leave()
+	busy := proxied.Watch(busyCtx, "busy", clientv3.WithRev(revisions[5]))
+	testcluster.Wait(t, func() string { return "the feed carries the busy key" }, func() bool { return round()/valueBytes == 1 })
+	for want := revisions[5:]; len(want) > 0; {
+		r := deadline.Receive(t, busy)
+		if r.Err() != nil {
+			t.Fatal(r.Err())
+		}
+		for _, e := range r.Events {
+			if e.Kv.ModRevision != want[0] {
+				t.Fatalf("revision %d, want %d", e.Kv.ModRevision, want[0])
+			}
+			want = want[1:]
+		}
+	}
+	leave()
+	testcluster.Wait(t, func() string { return "the feed drops the busy key" }, func() bool { return round() < valueBytes })
 }

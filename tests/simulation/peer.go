@@ -330,7 +330,8 @@ func (p *peer) Feeds(h remote.FeedHandler) (kick func()) {
 	kick = p.from.soon(func() {
 		if x == nil {
 			x = p.start(h.Ended, func(x *exchange) {
-				session = p.to.core.Remote.OpenFeeds(placementpb.NodeID(p.from.n.id()).String(), x.server.soon(func() { x.flush(session, h) }))
+				subscriber := rangeremote.Subscriber{Name: placementpb.NodeID(p.from.n.id()).String(), Member: p.from.n.proxy == nil}
+				session = p.to.core.Remote.OpenFeeds(subscriber, x.server.soon(func() { x.flush(session, h) }))
 				x.abandon = session.Close
 			})
 		}
