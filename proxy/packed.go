@@ -65,8 +65,7 @@ func (s *watchServer) encoder(ctx context.Context, space watch.Space) *watch.Enc
 	return c
 }
 
-// sendResponse sends a response as it looks in a space, in as many messages as its client needs. Events wait for
-// their user's byte limit.
+// sendResponse sends a response as it looks in a space, in as many messages as its client needs.
 func (s *watchServer) sendResponse(ctx context.Context, r *watch.Response, space watch.Space, stream *clientStream) error {
 	encoder := s.encoder(ctx, space)
 	for more := true; more; more = r.HasEvents() {
@@ -74,23 +73,30 @@ func (s *watchServer) sendResponse(ctx context.Context, r *watch.Response, space
 		if err != nil {
 			return err
 		}
-		if s.SignHeader(m.Frame.Header); m.NumEvents == 0 {
-			return stream.Send(m.Frame)
-		}
-		if stream.rates, err = stream.rates.pace(ctx, s.Limiter, stream.owner.Caller(), (*admission.UserRate).PauseEvents); err != nil {
+		if err := m.Send(func() error { return s.sendMessage(ctx, &m, r.Fragment, stream) }); err != nil {
 			return err
 		}
-		if r.Fragment {
-			err = s.sendFragments(ctx, &m, stream)
-		} else {
-			err = s.sendWhole(ctx, &m, stream)
-		}
-		if err != nil {
-			return err
-		}
-		s.Metrics.events.Add(float64(m.NumEvents))
 	}
 	return nil
+}
+
+// sendMessage sends one message, whole or in fragments. Events wait for their user's byte limit.
+func (s *watchServer) sendMessage(ctx context.Context, m *watch.Message, inFragments bool, stream *clientStream) (err error) {
+	if s.SignHeader(m.Frame.Header); m.NumEvents == 0 {
+		return stream.Send(m.Frame)
+	}
+	if stream.rates, err = stream.rates.pace(ctx, s.Limiter, stream.owner.Caller(), (*admission.UserRate).PauseEvents); err != nil {
+		return err
+	}
+	if inFragments {
+		err = s.sendFragments(ctx, m, stream)
+	} else {
+		err = s.sendWhole(ctx, m, stream)
+	}
+	if err == nil {
+		s.Metrics.events.Add(float64(m.NumEvents))
+	}
+	return err
 }
 
 // sendWhole sends the events in one message, from memory or else from a scratch file. A caller within the

@@ -179,6 +179,9 @@ func (k *Keyspace) Tick(patience int) (nudged []uint64) {
 	if k.ticks++; k.ticks%(releaseTimeouts*patience) == 0 {
 		k.Watch.Release(k.Feeds.HasPending)
 	}
+	if k.ticks%patience == 0 {
+		k.Watch.RecallUnread()
+	}
 	for _, id := range k.Frontier.Tick(patience) {
 		if k.local.Damaged(id) && k.Ranges.IsHere(id) {
 			continue // no other node has it, so nothing would come of it

@@ -11,8 +11,8 @@ type queueBudget struct {
 	principals map[string]*principal
 	// starving are those with starved streams.
 	starving []*principal
-	// borrower is the stream that keeps its whole limit although the queues are crowded, or nil.
-	borrower *Stream
+	// ofReaders is the part of queued that belongs to streams whose clients have shown that they read.
+	ofReaders int
 	// emission numbers what a stream is given at once, from the tail or from history.
 	emission uint64
 }
@@ -53,6 +53,9 @@ func (b *queueBudget) setBytes(s *Stream, n int) {
 	b.queued += n - s.bytes
 	p.queued += n - s.bytes
 	b.excesses += b.excess(p)
+	if s.isRead() {
+		b.ofReaders += n - s.bytes
+	}
 	s.bytes = n
 }
 
@@ -74,10 +77,11 @@ func (b *queueBudget) charge(e *event) int {
 	return cost
 }
 
-// limit returns the bytes above which a stream is full.
+// limit returns the bytes above which a stream is full. Streams that are read have a part of their own, or the
+// others could make their scans too small to gain on the writes.
 func (b *queueBudget) limit(s *Stream) int {
 	most := b.limits.StreamBytes
-	if b.crowded(s.principal) && s != b.borrower {
+	if b.crowded(s.principal) && (!s.isRead() || b.ofReaders > b.part()) {
 		most = min(most/16, b.limits.QueuedBytes/128)
 	}
 	if b.rationed(s) {
@@ -86,8 +90,11 @@ func (b *queueBudget) limit(s *Stream) int {
 	return most
 }
 
-// excess returns what a principal has queued beyond its part, which is three quarters of the limit.
-func (b *queueBudget) excess(p *principal) int { return max(p.queued-b.limits.QueuedBytes/4*3, 0) }
+// part is what one principal may queue, and also all streams that are read.
+func (b *queueBudget) part() int { return b.limits.QueuedBytes / 4 * 3 }
+
+// excess returns what a principal has queued beyond its part.
+func (b *queueBudget) excess(p *principal) int { return max(p.queued-b.part(), 0) }
 
 // crowded reports whether a principal's streams must make do with short queues. The excess of others
 // does not count against it.
@@ -95,13 +102,14 @@ func (b *queueBudget) crowded(p *principal) bool {
 	return b.excess(p) > 0 || b.queued-b.excesses > b.limits.QueuedBytes
 }
 
-// maybeLend lets a stream that has just sent what a scan brought keep its whole limit while it catches up, unless
-// another one does. Otherwise clients that do not read could make the scans too small to gain on the writes.
-func (b *queueBudget) maybeLend(s *Stream) {
-	if old := b.borrower; old != nil && (old.closed || old.bytes == 0 && !old.readsHistory()) {
-		b.borrower = nil
-	}
-	if b.borrower == nil && b.crowded(s.principal) && s.readsHistory() {
-		b.borrower = s
-	}
+// isRead reports whether the stream's client has shown that it reads. One scan does not show that, because gRPC
+// takes a first message of any size.
+func (s *Stream) isRead() bool { return s.scansSent >= 2 }
+
+// setScansSent records how many scans a stream has sent.
+func (b *queueBudget) setScansSent(s *Stream, n int) {
+	bytes := s.bytes
+	b.setBytes(s, 0)
+	s.scansSent = n
+	b.setBytes(s, bytes)
 }

@@ -10,9 +10,15 @@ func (b *queueBudget) verify(streams map[int64]*Stream) {
 	if len(streams) > verifiedStreams {
 		return
 	}
-	var ofStreams, ofPrincipals, excesses int
+	var ofStreams, ofPrincipals, excesses, ofReaders int
 	for _, s := range streams { // in any order: summed
 		ofStreams += s.bytes
+		if s.isRead() {
+			ofReaders += s.bytes
+		}
+	}
+	if b.ofReaders != ofReaders {
+		invariants.Failf("queues: the streams that are read have %d bytes, and %d are counted", ofReaders, b.ofReaders)
 	}
 	for _, p := range b.principals { // in any order: summed
 		ofPrincipals += p.queued

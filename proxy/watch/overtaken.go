@@ -37,5 +37,5 @@ func (c *Client) CancelOvertaken(r *Response, cause *OvertakenError) *Response {
 	return &Response{WatchID: w.id, Canceled: true, CompactRevision: compacted}
 }
 
-// Void reports whether the response must not be sent, because CancelOvertaken has ended its watcher.
-func (r *Response) Void() bool { return r.watcher != nil && r.watcher.overtaken }
+// Void reports whether the response must not be sent, because its events were recalled or CancelOvertaken has ended its watcher.
+func (r *Response) Void() bool { return r.recalled || r.watcher != nil && r.watcher.overtaken }

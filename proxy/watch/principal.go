@@ -23,15 +23,6 @@ func (s *Stream) belongTo(name string) {
 	s.resume() // it may have starved
 }
 
-func (s *Stream) readsHistory() bool {
-	for _, w := range s.watchers { // in any order
-		if w.group != nil && w.needsHistory() {
-			return true
-		}
-	}
-	return false
-}
-
 // waitedLonger reports whether a watcher's turn comes before another's: by principal, then by arrival.
 func (w *watcher) waitedLonger(other *watcher) bool {
 	if a, b := w.stream.principal.served, other.stream.principal.served; a != b {

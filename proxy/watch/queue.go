@@ -41,7 +41,7 @@ func (s *Stream) push(r *Response) {
 	if s.closed {
 		return
 	}
-	r.watcher = s.watchers[r.WatchID]
+	r.stream, r.watcher = s, s.watchers[r.WatchID]
 	r.bytes = responseOverhead + eventReference*len(r.events)
 	budget := &s.hub.budget
 	for _, e := range r.events {
@@ -143,9 +143,9 @@ func (s *Stream) Take() []*Response {
 		s.answerProgress()
 	}
 	h.retention.took(s)
-	out := s.out
+	s.taken, s.takenBytes = s.out, s.bytes
 	s.out = nil
-	return out
+	return s.taken
 }
 
 // Drained tells that what was taken has been sent: watchers that waited for room read history again.
@@ -153,6 +153,8 @@ func (s *Stream) Drained() {
 	if s.closed {
 		return
 	}
+	s.taken, s.takenBytes = nil, 0
+	s.sender.set(nil, 0)
 	n := 0
 	for _, r := range s.out {
 		n += r.bytes
@@ -162,7 +164,7 @@ func (s *Stream) Drained() {
 	budget.relieve()
 	if s.scanned {
 		s.scanned = false
-		budget.maybeLend(s)
+		budget.setScansSent(s, s.scansSent+1)
 	}
 	if !s.full() {
 		waiting := s.waiting

@@ -25,6 +25,9 @@ type Response struct {
 	watcher *watcher
 	// bytes that it counts for in its stream's queue.
 	bytes int
+	// stream is nil unless it was queued. recalled: the hub has taken back its events.
+	stream   *Stream
+	recalled bool
 }
 
 // Relayed returns a response with the content of another server's. Its events count as live.
@@ -81,6 +84,8 @@ type Message struct {
 	rest    []*event
 	of      *Response
 	encoder *Encoder
+	// bytes is the memory of its events.
+	bytes int
 }
 
 // joinOverhead is the most that JSON adds to an event, beside the third that base64 adds to everything.
@@ -129,7 +134,10 @@ func (r *Response) Cut(c *Encoder) (Message, error) {
 		whole = len(r.events) - len(after(r.events, r.events[0].revision))
 	}
 	m.encoded = m.encoded[:min(len(m.encoded), whole)]
-	m.rest = r.events[len(m.encoded):whole]
+	m.rest = slices.Clone(r.events[len(m.encoded):whole]) // A message that is not read must hold no other events.
+	for _, e := range r.events[:whole] {
+		m.bytes += e.size
+	}
 	m.NumEvents = count(r.events[:whole])
 	if whole < len(r.events) {
 		last, w := r.events[whole-1].revision, r.watcher

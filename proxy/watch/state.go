@@ -44,7 +44,7 @@ const (
 // transitions lists the states that may follow each state. DESIGN.md gives the causes.
 var transitions = [numStates][]watcherState{
 	stateNew:          {stateIdle, stateReady, stateAwaitingRoom, stateAwaitingRead},
-	stateIdle:         {stateReady, stateAwaitingRoom, stateAwaitingRead, stateEnded},
+	stateIdle:         {stateReady, stateAwaitingRoom, stateAwaitingRead, stateSuspended, stateEnded},
 	stateReady:        {stateIdle, stateLagging, stateAwaitingRoom, stateAwaitingRead, stateEnded},
 	stateLagging:      {stateIdle, stateLagging, stateAwaitingRoom, stateAwaitingRead, stateStarved, stateSuspended, stateEnded},
 	stateAwaitingRoom: {stateIdle, stateLagging, stateAwaitingRoom, stateAwaitingRead, stateSuspended, stateEnded},

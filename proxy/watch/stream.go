@@ -40,6 +40,10 @@ type Stream struct {
 	wake func()
 	// bytes of out, and of what was taken and is not sent yet.
 	bytes int
+	// taken is what the sender has, and takenBytes its size. The sender may set those that it has begun to nil.
+	taken      []*Response
+	takenBytes int
+	sender     sender
 	// ready are the watchers with events in the tail. waiting are those that read history once the stream has
 	// room, and starved those that wait for its rationing to end. All three may have watchers that have ended.
 	ready, waiting, starved []*watcher
@@ -47,6 +51,8 @@ type Stream struct {
 	read int64
 	// scanned: such a read has ended since the stream was last drained.
 	scanned bool
+	// scansSent counts the times that it was drained after one, since its queue was last recalled.
+	scansSent int
 	// wanted are the revisions that progress requests wait for, ascending.
 	wanted []int64
 	// listed: the stream is in progressWaiters.
@@ -86,6 +92,7 @@ func (s *Stream) Close() {
 		s.drop(s.watchers[id])
 	}
 	s.out, s.ready, s.waiting, s.starved = nil, nil, nil, nil
+	s.taken = nil
 	s.hub.retention.forget(s)
 	s.hub.budget.release(s)
 	s.hub.retention.trim()

@@ -68,6 +68,8 @@ type DatalessOptions struct {
 	ChunkBytes uint32
 	// SpanKeys is router.Config's. 0: the default.
 	SpanKeys int64
+	// WatchLimits are those of its hub.
+	WatchLimits watch.Limits
 	// TuneServer may change the server's configuration. May be nil.
 	TuneServer func(*proxy.Config)
 	// NodeOptions are added to the gRPC server that the proxy calls, to intercept its calls.
@@ -124,7 +126,7 @@ func (p *Dataless) wire(conn grpc.ClientConnInterface, sc proxy.Config, opt Data
 			Prefers: func([]byte, uint64) bool { return true },
 			Home:    func() uint64 { return 0 }, Congested: func() bool { return false }, Slack: func() time.Duration { return 0 },
 		},
-		Watch: watch.Config{Floors: func() mvcc.Thresholds { return mvcc.Thresholds{} }},
+		Watch: watch.Config{Limits: opt.WatchLimits, Floors: func() mvcc.Thresholds { return mvcc.Thresholds{} }},
 		Admission: admission.Config{
 			Now: background.Uptime, After: background.System{}.After, Congested: func() bool { return false },
 			Background: workbudget.New(background.Uptime, new(monitor.Monitor), 2),
@@ -186,6 +188,17 @@ func (p *Dataless) serve() {
 		p.tb.Fatal(err)
 	}
 	p.running.Go(func() { _ = p.server.Serve(p.listener) }) // until it is stopped
+}
+
+// Connect returns a plain gRPC connection to the proxy, which ends with the test.
+func (p *Dataless) Connect(opts ...grpc.DialOption) *grpc.ClientConn {
+	p.tb.Helper()
+	conn, err := grpc.NewClient("passthrough:///"+p.listener.Addr().String(), append(opts, grpc.WithTransportCredentials(insecure.NewCredentials()))...)
+	if err != nil {
+		p.tb.Fatal(err)
+	}
+	p.tb.Cleanup(func() { _ = conn.Close() }) // the test is over
+	return conn
 }
 
 // Close stops the proxy. It may be called again.
