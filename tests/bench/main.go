@@ -50,7 +50,7 @@ func run(ctx context.Context, args []string) error {
 	flags.StringVar(&o.hawser, "hawser", filepath.Join("bin", "hawser"), "binary of Hawser")
 	flags.StringVar(&o.dir, "dir", filepath.Join("bin", "bench"), "directory for the data, on a disk; what is made there is removed")
 	flags.StringVar(&o.out, "out", repository, "directory for README.md and docs")
-	flags.StringVar(&o.profiles, "profiles", "", "directory for CPU profiles of Hawser's members; needs -out or -previous")
+	flags.StringVar(&o.profiles, "profiles", "", "directory for CPU profiles of Hawser's members and proxies; needs -out or -previous")
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
@@ -66,6 +66,8 @@ func run(ctx context.Context, args []string) error {
 	from := sections
 	if *previous != "" {
 		from = headlineSections()
+	} else if filepath.Clean(o.out) != repository {
+		from = slices.Concat(sections, unpublished)
 	}
 	chosen, err := choose(from, *names)
 	if err != nil {
@@ -88,7 +90,7 @@ func run(ctx context.Context, args []string) error {
 }
 
 func listSections() {
-	for _, s := range sections {
+	for _, s := range slices.Concat(sections, unpublished) {
 		fmt.Printf("%-18s %7v  %s\n", s.name, s.planned().Round(second), cmp.Or(s.ownCommand, "make bench"))
 	}
 	all, _ := choose(sections, "all") // It has some.

@@ -173,6 +173,26 @@ var sections = []section{
 	},
 }
 
+// unpublished sections have no table. They run only by name, and with -out.
+var unpublished = []section{
+	{
+		name: "watches-proxied", run: watches.ThroughProxies, ownCommand: onlyByName,
+		full:  harness.Sizes{Rounds: 3, Keys: 10_000, Time: second / 2, Skip: []string{"One replays"}},
+		quick: harness.Sizes{Rounds: 1, Keys: 500, Time: second / 10},
+		plan:  func(s harness.Sizes) time.Duration { return 20*second + times(s, 4, s.Time+second) },
+	},
+	{
+		name: "storm-proxied", run: isolation.StormThroughAProxy, ownCommand: onlyByName, plan: planIsolation, quick: quickIsolation,
+		full: harness.Sizes{Rounds: 3, Keys: 10_000, Settle: 2 * second, Time: 10 * second},
+	},
+	{
+		name: "storm-one-member", run: isolation.StormOnOneMember, ownCommand: onlyByName, plan: planIsolation, quick: quickIsolation,
+		full: harness.Sizes{Rounds: 3, Keys: 10_000, Settle: 2 * second, Time: 10 * second},
+	},
+}
+
+const onlyByName = "-run NAME -out DIR"
+
 func (s section) planned() time.Duration { return s.plan(s.full) }
 
 func planned(all []section) (sum time.Duration) {

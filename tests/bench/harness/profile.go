@@ -6,11 +6,12 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 )
 
-// profile saves CPU profiles of five seconds from each member, until that member stops for the first time.
+// profile saves CPU profiles of five seconds from each member and proxy, until that stops for the first time.
 func (c *Cluster) profile(ctx context.Context, dir string) {
-	for _, m := range c.Members {
+	for _, m := range slices.Concat(c.Members, c.Proxies) {
 		go func() {
 			for n := 1; ; n++ {
 				status, profile, err := m.Get(ctx, "/debug/pprof/profile?seconds=5")

@@ -60,12 +60,12 @@ type Spec struct {
 	Launcher func(binary string) (string, error)
 	// Conns is the size of Cluster.Pool. If it is 0, each member has one connection.
 	Conns int
+	// Proxied clients use the system's standalone proxy, whose work counts as the cluster's.
+	Proxied bool
 
 	// The rest applies only to Hawser. Splits are the keys at which ranges start.
 	HawserFlags []string
 	Splits      [][]byte
-	// Proxied clients use a standalone proxy, whose work counts as the cluster's.
-	Proxied bool
 }
 
 // Named returns the spec with another name.
@@ -83,6 +83,9 @@ func (r *Run) Start(ctx context.Context, s Spec) (*Cluster, error) {
 	flags := append([]string{"--quota-backend-bytes", fmt.Sprint(1 << 40)}, s.Flags...)
 	if s.Name != Etcd {
 		flags = append(flags, s.HawserFlags...)
+		if s.Proxied {
+			flags = append(flags, "--accept-proxies")
+		}
 	}
 	if r.Profiles != "" {
 		flags = append(flags, "--enable-pprof")
@@ -112,6 +115,11 @@ func (r *Run) Start(ctx context.Context, s Spec) (*Cluster, error) {
 
 // prepare applies the parts of a spec that need a running cluster.
 func (r *Run) prepare(ctx context.Context, c *Cluster, s Spec) (err error) {
+	if s.Name == Etcd && s.Proxied {
+		if _, err := c.StartEtcdProxy(ctx); err != nil {
+			return err
+		}
+	}
 	if s.Name != Etcd {
 		if err := c.AwaitVersion(ctx); err != nil {
 			return err
@@ -120,7 +128,11 @@ func (r *Run) prepare(ctx context.Context, c *Cluster, s Spec) (err error) {
 			return err
 		}
 		if s.Proxied {
-			if _, err := c.StartProxy(ctx); err != nil {
+			var flags []string
+			if r.Profiles != "" {
+				flags = []string{"--enable-pprof"}
+			}
+			if _, err := c.StartProxy(ctx, flags...); err != nil {
 				return err
 			}
 		}
@@ -128,12 +140,16 @@ func (r *Run) prepare(ctx context.Context, c *Cluster, s Spec) (err error) {
 			c.profile(ctx, r.Profiles)
 		}
 	}
-	entries := c.Members
-	if len(c.Proxies) > 0 {
-		entries = c.Proxies
-	}
-	c.Pool, err = c.Connect(entries, cmp.Or(s.Conns, len(entries)))
+	c.Pool, err = c.Connect(c.Entries(), cmp.Or(s.Conns, len(c.Entries())))
 	return err
+}
+
+// Entries returns the servers that clients connect to: the proxy, or else the members.
+func (c *Cluster) Entries() []*processes.Member {
+	if len(c.Proxies) > 0 {
+		return c.Proxies
+	}
+	return c.Members
 }
 
 // AtOnce starts the clusters, calls measure while all of them run, and stops them.

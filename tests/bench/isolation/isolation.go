@@ -31,14 +31,28 @@ func BesideBulkWriters(ctx context.Context, r *harness.Run) error {
 }
 
 // BesideAStorm times the quiet client beside watchers that all reconnect at once.
-func BesideAStorm(ctx context.Context, r *harness.Run) error {
-	return r.Alone(ctx, harness.Spec{}.Rivals(), func(c *harness.Cluster) error {
+func BesideAStorm(ctx context.Context, r *harness.Run) error { return storm(ctx, r, harness.Spec{}) }
+
+// StormOnOneMember is BesideAStorm on a single member, which has 1 GiB if it is Hawser's.
+func StormOnOneMember(ctx context.Context, r *harness.Run) error {
+	return storm(ctx, r, harness.Spec{Members: 1, HawserFlags: []string{"--memory-limit-bytes", "1GiB"}})
+}
+
+// StormThroughAProxy is BesideAStorm with the watchers behind the system's own proxy.
+func StormThroughAProxy(ctx context.Context, r *harness.Run) error {
+	return storm(ctx, r, harness.Spec{Proxied: true})
+}
+
+func storm(ctx context.Context, r *harness.Run, spec harness.Spec) error {
+	return r.Alone(ctx, spec.Rivals(), func(c *harness.Cluster) error {
 		o, err := beside(ctx, r, c, reconnectStorm(r.Keys, stormConns))
 		if err != nil {
 			return err
 		}
 		o.record(r, c.Name)
-		r.Show(c.Name, "Watchers created", float64(o.loads[0].Operations)/o.elapsed.Seconds(), harness.PerSecond)
+		created := float64(o.loads[0].Operations)
+		r.Compare(c.Name, "Watchers created", created/o.elapsed.Seconds(), harness.PerSecond)
+		r.Compare(c.Name, "CPU per watcher", float64(o.cpu.Microseconds())/max(created, 1), harness.Micros)
 		return nil
 	})
 }
@@ -67,10 +81,11 @@ func UnderALimit(ctx context.Context, r *harness.Run) error {
 
 // outcome is what the quiet client and each of its neighbours have seen.
 type outcome struct {
-	quiet   quietPeriod
-	loads   []harness.Counts
-	elapsed time.Duration
-	peakMiB float64
+	quiet quietPeriod
+	loads []harness.Counts
+	// cpu is what the servers have used in the elapsed time.
+	elapsed, cpu time.Duration
+	peakMiB      float64
 }
 
 func (o outcome) record(r *harness.Run, column string) {
@@ -135,6 +150,10 @@ func beside(ctx context.Context, r *harness.Run, c *harness.Cluster, loads ...lo
 	if err != nil {
 		return o, err
 	}
+	before, err := c.Usages()
+	if err != nil {
+		return o, err
+	}
 	if o, err = period(r.Time, true); err != nil {
 		return o, err
 	}
@@ -143,5 +162,8 @@ func beside(ctx context.Context, r *harness.Run, c *harness.Cluster, loads ...lo
 	o.quiet.LeasesLost += warmUp.quiet.LeasesLost
 	used, err := c.Usages()
 	o.peakMiB = used.PeakMiB()
+	for i := range used {
+		o.cpu += used[i].CPU - before[i].CPU
+	}
 	return o, err
 }

@@ -37,7 +37,7 @@ func reconnectStorm(watchers, conns int) load {
 				ready := sync.OnceFunc(watching.Done)
 				defer ready()
 				for storm.Err() == nil {
-					t.Fail(storm, listAndWatch(storm, c.Members[i%len(c.Members)], i*watchers/conns, (i+1)*watchers/conns, t, ready))
+					t.Fail(storm, listAndWatch(storm, c.Entries()[i%len(c.Entries())], i*watchers/conns, (i+1)*watchers/conns, t, ready))
 				}
 			})
 		}

@@ -104,12 +104,21 @@ func (k keyspace) deliver(ctx context.Context, c *harness.Cluster, d delivery) (
 
 // Deliveries runs single members with Sizes.Keys keys at once. In its turn, each repeats a delivery for at least Sizes.Time.
 func Deliveries(ctx context.Context, r *harness.Run) error {
-	k := keyspace(r.Keys)
 	spec := harness.Spec{Members: 1, Conns: 8}
 	proxied := spec.Named("Through a proxy")
 	proxied.Proxied = true
-	proxied.HawserFlags = []string{"--accept-proxies"}
-	return r.AtOnce(ctx, append(spec.Rivals(), proxied), func(all []*harness.Cluster) error {
+	return measure(ctx, r, append(spec.Rivals(), proxied))
+}
+
+// ThroughProxies is Deliveries with each system behind its own proxy.
+func ThroughProxies(ctx context.Context, r *harness.Run) error {
+	return measure(ctx, r, harness.Spec{Members: 1, Conns: 8, Proxied: true}.Rivals())
+}
+
+// measure gives some clusters their turns at each delivery.
+func measure(ctx context.Context, r *harness.Run, specs []harness.Spec) error {
+	k := keyspace(r.Keys)
+	return r.AtOnce(ctx, specs, func(all []*harness.Cluster) error {
 		for _, c := range all {
 			if _, err := harness.Fill(ctx, c.Pool, r.Keys, k.key, valueBytes, harness.Value); err != nil {
 				return err
@@ -119,6 +128,9 @@ func Deliveries(ctx context.Context, r *harness.Run) error {
 			}
 		}
 		for _, d := range k.deliveries() {
+			if r.Skips(d.name) {
+				continue
+			}
 			// Round 0 is not kept, because the storage engines are still busy with the fill.
 			for round := range r.Rounds + 1 {
 				for _, c := range all {

@@ -20,13 +20,31 @@ func (c *Cluster) StartProxyAt(ctx context.Context, place int, flags ...string) 
 	for _, m := range c.Members {
 		seeds = append(seeds, m.PeerURL())
 	}
+	return c.startProxy(ctx, place, func(p *Member) []string {
+		return append([]string{"proxy", "--join", strings.Join(seeds, ","), "--listen-client-urls", p.ClientURL()}, flags...)
+	})
+}
+
+// StartEtcdProxy is StartProxy for a cluster of etcd, and starts `etcd grpc-proxy`.
+func (c *Cluster) StartEtcdProxy(ctx context.Context) (*Member, error) {
+	var endpoints []string
+	for _, m := range c.Members {
+		endpoints = append(endpoints, m.Client)
+	}
+	return c.startProxy(ctx, 0, func(p *Member) []string {
+		return []string{"grpc-proxy", "start", "--endpoints", strings.Join(endpoints, ","), "--listen-addr", p.Client, "--advertise-client-url", p.Client, "--data-dir", p.dataDir()}
+	})
+}
+
+// startProxy starts a proxy with the command line that args returns for it.
+func (c *Cluster) startProxy(ctx context.Context, place int, args func(*Member) []string) (*Member, error) {
 	r, err := c.opt.Network.reserve(place)
 	if err != nil {
 		return nil, err
 	}
 	c.reserved = append(c.reserved, r)
 	p := &Member{Name: fmt.Sprintf("proxy%d", len(c.Proxies)+1), Client: r.Address, cluster: c, place: place}
-	p.proxyArgs = append([]string{"proxy", "--join", strings.Join(seeds, ","), "--listen-client-urls", p.ClientURL()}, flags...)
+	p.proxyArgs = args(p)
 	c.Proxies = append(c.Proxies, p)
 	if err := p.Start(); err != nil {
 		return nil, err
