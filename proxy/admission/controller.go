@@ -37,7 +37,7 @@ type Config struct {
 	MaxBytes int64
 	// HasSpareMemory reports whether the process uses so little memory that small requests may exceed MaxBytes. nil: never.
 	HasSpareMemory func() bool
-	// MaxWait is the longest time that a request waits. 0: 3.5 s.
+	// MaxWait is the longest time that a request other than a list waits. 0: 3.5 s.
 	MaxWait time.Duration
 	// Cores is the number of processors, of which scans leave a quarter, or one, to other work.
 	Cores int
@@ -55,6 +55,9 @@ const (
 	stuckAfter = 250 * time.Millisecond
 	// scanStuckAfter is the same for the slice of a scan, which then waits for the disk.
 	scanStuckAfter = 30 * time.Millisecond
+	// listWaits is how many times MaxWait a list may wait. Clients list when they reconnect, all at once, and a
+	// rejection would only have them ask again.
+	listWaits = 4
 	// tick is the resolution of these limits.
 	tick = 10 * time.Millisecond
 	// overloadPeriod is how long a node counts as overloaded after a rejection. It spans the gaps
@@ -94,7 +97,9 @@ type lane struct {
 	// running has the tickets that count against the window, oldest first, and cost is their sum.
 	running list.List
 	cost    int64
-	stats   LaneStats
+	// fewest is the number of requests that may exceed the window: see takesAnyway.
+	fewest int
+	stats  LaneStats
 	// heavy has, for each tenant, the call of the pace oneAtATime that runs or rests.
 	heavy map[string]*Ticket
 }
@@ -122,6 +127,9 @@ func New(cfg Config, hasRoom func(bytes int64, urgent bool) bool) *Controller {
 	}
 	// Small requests are cheap only in batches, so they may queue for longer.
 	open(Read, 256*requestCost, 10*time.Millisecond, stuckAfter)
+	if cfg.Window == 0 {
+		c.lanes[Read].fewest = 128
+	}
 	open(Write, 256*requestCost, 10*time.Millisecond, stuckAfter)
 	open(BulkWrite, 512<<10, 2*time.Millisecond, stuckAfter)
 	// Scans need only a processor, so their window is fixed.
@@ -177,9 +185,14 @@ func (c *Controller) submit(r Request, previous *Ticket) (*Ticket, error) {
 	return t, nil
 }
 
-// expireLater rejects a request that still waits after MaxWait, or after three quarters of its caller's patience.
+// expireLater rejects a request that still waits after MaxWait, which is longer for a list, or after three quarters of
+// its caller's patience.
 func (c *Controller) expireLater(l *lane, t *Ticket) {
-	limit := min(c.cfg.MaxWait, cmp.Or(t.Patience-t.Patience/4, c.cfg.MaxWait))
+	limit := c.cfg.MaxWait
+	if t.isList() {
+		limit *= listWaits
+	}
+	limit = min(limit, cmp.Or(t.Patience-t.Patience/4, limit))
 	t.stopExpiry = c.cfg.After(limit, func() {
 		c.update(l, func(l *lane, now time.Duration) {
 			if t.state != waiting {
@@ -203,11 +216,17 @@ func (c *Controller) next(l *lane) *Ticket {
 
 // fits reports whether a lane has room for a request. While the link is full, stuck requests count too.
 func (c *Controller) fits(l *lane, t *Ticket) bool {
-	if l.cost > 0 && l.cost+t.cost > l.window.current() {
+	if l.cost > 0 && l.cost+t.cost > l.window.current() && !l.takesAnyway(t) {
 		return false
 	}
 	isSlice := t.lane == Scan || t.lane == Fetch
 	return isSlice || t.Spared || l.unanswered.servesInTime(t) || !c.cfg.Congested()
+}
+
+// takesAnyway reports whether a get or a list is among the fewest that a lane has in flight. A list's cost is that of
+// its evaluation, but most of its time is a round trip, which the lists in flight share.
+func (l *lane) takesAnyway(t *Ticket) bool {
+	return l.running.Len() < l.fewest && t.cost <= listCost && l.cost+t.cost <= l.window.highest
 }
 
 // start admits a request.

@@ -3,6 +3,7 @@ package admission
 import (
 	"errors"
 	"testing"
+	"time"
 
 	"github.com/hawser-kv/hawser/mvcc"
 )
@@ -59,5 +60,30 @@ func TestABurstOfSmallRequestsUsesSpareMemory(t *testing.T) {
 		if _, held := c.Stats(); held > limit+maxBurstBytes {
 			t.Errorf("a flood holds %d bytes", held)
 		}
+	}
+}
+
+// The server is slow, so its window does not grow, and the last list waits for longer than a get may.
+func TestClientsThatAllListAtOnceAreServed(t *testing.T) {
+	const clients, latency = 10_000, 100 * time.Millisecond
+	m := &model{}
+	c := m.node(Config{MaxBytes: 64 << 20, HasSpareMemory: func() bool { return true }})
+	served := 0
+	for i := range uint64(clients) {
+		list := listOf("host")
+		list.Client.Connection = i % 200
+		ticket := submit(t, c, list)
+		ticket.WhenDecided(func(err error) {
+			if err != nil {
+				return
+			}
+			m.after(latency, func() {
+				served++
+				ticket.Done(false)
+			})
+		})
+	}
+	if m.run(time.Minute); served != clients {
+		t.Errorf("%d of %d lists are served", served, clients)
 	}
 }

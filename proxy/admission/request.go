@@ -47,6 +47,8 @@ const (
 	requestCost = mvcc.RequestCost
 	// bulkCost is the cost from which a write is bulk work.
 	bulkCost = mvcc.IntervalCost
+	// listCost is that of a read of one interval.
+	listCost = requestCost + mvcc.IntervalCost
 	// heavyBytes is the size from which a write is a heavy call.
 	heavyBytes = 256 << 10
 	// requestBytes is about the memory of a waiting call: its goroutine and its gRPC stream.
@@ -87,6 +89,9 @@ func (r *Request) Lane() Lane { return r.lane }
 
 // MayScan reports whether the request is a read of more than one key, which needs a Scanner.
 func (r *Request) MayScan() bool { return r.lane == Read && r.cost > requestCost }
+
+// isList reports whether the request is a read of one interval.
+func (r *Request) isList() bool { return r.lane == Read && r.cost == listCost }
 
 type kind uint8
 
