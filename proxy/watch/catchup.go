@@ -224,6 +224,7 @@ func (c *catchUp) taskDone(t *Task, res TaskResult) {
 		} else {
 			w.failures = 0
 			w.density = float64(res.bytes) / float64(max(res.done-t.After, 1))
+			w.part = float64(ridden.riding.bytes) / float64(max(res.bytes, 1))
 		}
 		if i == 0 || s != here[i-1].stream {
 			c.budget.beginEmission()

@@ -263,3 +263,41 @@ func TestCompactionEndsThoseBelowIt(t *testing.T) {
 		t.Errorf("events of watchers: %v, want %d of 1 and %d of 2", got, last-compacted+1, last-compacted)
 	}
 }
+
+// measuredHistory notes how much each scan should bring.
+type measuredHistory struct {
+	History
+	bytes []int
+}
+
+func (h *measuredHistory) Scan(s *Scan) error {
+	h.bytes = append(h.bytes, s.Bytes)
+	return h.History.Scan(s)
+}
+
+// A scan of other nodes takes all that it has asked for.
+func TestAScanAsksForMoreIfItsStreamsDivideIt(t *testing.T) {
+	const last, keys, streamBytes = 400, 4, 64_000
+	for _, streams := range []int{1, keys} {
+		events := putsOf(1000, 2, last)
+		for i := range events {
+			events[i].Kv.Key = []byte{'k', byte(i % keys)}
+		}
+		h, history := oneRange(Limits{BufferBytes: 1000, StreamBytes: streamBytes, ReadRows: 20}, events)
+		var s *Stream
+		for i := range keys {
+			if i < streams {
+				s = h.newStream(func() {})
+			}
+			s.Create(CreateRequest{Start: []byte{'k', byte(i)}, StartRevision: 2, Current: last})
+		}
+		measured := &measuredHistory{History: history}
+		for range 2 {
+			task, _ := h.catchUp.nextTask()
+			h.catchUp.taskDone(task, task.Run(measured))
+		}
+		if got := measured.bytes; got[0] != streamBytes/2 || got[1] != streams*streamBytes/2 {
+			t.Errorf("the scans for %d streams ask for %v bytes", streams, got)
+		}
+	}
+}

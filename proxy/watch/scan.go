@@ -116,7 +116,7 @@ func (t *Task) Run(history History) TaskResult {
 		prevKV = prevKV || w.prevKV
 		scan.Density = max(scan.Density, w.density)
 	}
-	scan.Bytes = min(t.budget, t.limits.StreamBytes/2)
+	scan.Bytes = t.bytesToFetch()
 	scan.Previous = func(revision int64) bool { return prevKV && (revision != s.row.Revision || !s.large()) }
 	s.err = history.Scan(scan)
 	if s.done = min(s.done, scan.UpTo); s.err != nil {
@@ -132,6 +132,22 @@ func (t *Task) Run(history History) TaskResult {
 		}
 	}
 	return s.TaskResult
+}
+
+// bytesToFetch returns how much the task should bring, so that no stream is expected to get more than half of its limit.
+// Many narrow watchers thus need few scans, and each scan costs every watcher a message.
+func (t *Task) bytesToFetch() int {
+	most := t.limits.StreamBytes / 2
+	parts := make(map[*Stream]float64)
+	largest := 0.0
+	for _, w := range t.riders {
+		parts[w.stream] += w.part
+		largest = max(largest, parts[w.stream])
+	}
+	if largest > 0 && largest < 1 {
+		most = int(min(float64(most)/largest, float64(t.budget)))
+	}
+	return min(t.budget, most)
 }
 
 // large reports whether the rest of the current revision is kept as runs.

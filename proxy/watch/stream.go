@@ -199,6 +199,7 @@ func (s *Stream) CreateIf(r CreateRequest, admit Admit) {
 		id: id, stream: s, start: start, end: end,
 		options: options{prevKV: r.PrevKV, fragment: r.Fragment, progress: r.Progress, noPut: r.NoPut, noDelete: r.NoDelete},
 		asked:   r.StartRevision, first: r.StartRevision, compacted: r.Compacted, created: r.Current,
+		part: 1,
 	}
 	if w.first == 0 {
 		w.first = r.Current + 1

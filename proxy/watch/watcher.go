@@ -35,9 +35,9 @@ type watcher struct {
 	since int64
 	// failures counts the reads of history in a row that ended with ErrLater.
 	failures int
-	// density is the bytes per revision that its last read found, or 0.
-	density float64
-	ride    ride
+	// density is the bytes per revision that its last read found, or 0. part is the fraction of them that its span had.
+	density, part float64
+	ride          ride
 
 	// sent: events were queued for it since the last progress interval, in whatever state.
 	sent bool
