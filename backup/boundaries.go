@@ -23,7 +23,7 @@ func ManualBoundaries(ranges []*rangepb.RangeDescriptor, pinned []uint64) (keys 
 	return keys
 }
 
-// checkPlacement says what is wrong with the rules or the boundaries of a configuration, which may be nil.
+// checkPlacement says what is wrong with the rules, the boundaries or the labels of a configuration, which may be nil.
 func checkPlacement(c *placementpb.Configuration) error {
 	var previous []byte
 	for _, key := range c.GetBoundaries() {
@@ -31,6 +31,11 @@ func checkPlacement(c *placementpb.Configuration) error {
 			return errors.New("the boundaries do not ascend")
 		}
 		previous = key
+	}
+	for _, m := range c.GetMembers() {
+		if err := errors.Join(placementpb.CheckLabels(m.Labels), placementpb.CheckLabels(m.ConfiguredLabels)); err != nil {
+			return err
+		}
 	}
 	rules := c.GetSettings().GetRules().GetRules()
 	for i, rule := range rules {
@@ -47,7 +52,21 @@ func checkPlacement(c *placementpb.Configuration) error {
 // keptBoundaries returns the manual boundaries and those of the rules, ascending.
 func (r *Restore) keptBoundaries() [][]byte {
 	c := r.Meta.Configuration
-	keys := slices.Concat(c.GetBoundaries(), c.GetSettings().GetRules().Boundaries())
+	return ascending(slices.Concat(c.GetBoundaries(), c.GetSettings().GetRules().Boundaries()))
+}
+
+// fixedBoundaries returns the kept boundaries and those between the shares, ascending.
+func (r *Restore) fixedBoundaries() [][]byte {
+	keys := r.keptBoundaries()
+	for _, s := range r.shares {
+		if len(s.Start) > 0 {
+			keys = append(keys, s.Start)
+		}
+	}
+	return ascending(keys)
+}
+
+func ascending(keys [][]byte) [][]byte {
 	slices.SortFunc(keys, bytes.Compare)
 	return slices.CompactFunc(keys, bytes.Equal)
 }

@@ -26,7 +26,7 @@ func decodeAuth(saved archive.State) (*auth.State, *placementpb.Configuration, e
 		return nil, nil, fmt.Errorf("%w: its quotas or limits are invalid: %w", archive.ErrDamaged, err)
 	}
 	if err := checkPlacement(all.Configuration); err != nil {
-		return nil, nil, fmt.Errorf("%w: its placement rules or range boundaries are invalid: %w", archive.ErrDamaged, err)
+		return nil, nil, fmt.Errorf("%w: its placement rules, labels or range boundaries are invalid: %w", archive.ErrDamaged, err)
 	}
 	return state, all.Configuration, nil
 }
@@ -37,6 +37,11 @@ func NewConfiguration(members *placementpb.NodeList, policy *placementpb.Policy,
 	c := &placementpb.Configuration{Boundaries: boundaries}
 	if settings := members.GetHeader().GetSettings(); proto.Size(settings) > 0 {
 		c.Settings = settings
+	}
+	for _, n := range members.GetNodes() {
+		if n.Name != "" && len(n.AllLabels())+len(n.ConfiguredLabels) > 0 {
+			c.Members = append(c.Members, &placementpb.Node{Name: n.Name, Zone: n.Zone, Labels: n.Labels, ConfiguredLabels: n.ConfiguredLabels})
+		}
 	}
 	if proto.Size(policy) > 0 {
 		c.Policy = policy

@@ -26,13 +26,13 @@ const (
 	tableSyncBytes = 2 << 20
 )
 
-// Load cuts the versions into ranges, by size and at the kept boundaries, and ingests them into a new engine, with their events, lease
-// index and key counts. It builds tables in the engine's directory on fs. A member without replicas passes
-// a nil store and only learns the ranges. After an error the engine must be discarded.
+// Load cuts the versions into ranges, by size and at the boundaries of operators, rules and shares. It ingests those that the member
+// holds into a new engine, with their events, lease index and key counts. It builds tables in the engine's directory on fs. With
+// a nil store it only learns the ranges. After an error the engine must be discarded.
 func (r *Restore) Load(ctx context.Context, fs vfs.FS, e *engine.Engine, store *mvcc.Store) (err error) {
 	l := &loader{
 		Restore: r, engine: e, store: store, retention: mvcc.Retention{Revision: r.Meta.Revision, Compacted: r.Meta.Compacted},
-		leases: make(map[int64]*meta.RestoredLease, len(r.Meta.Leases)), kept: r.keptBoundaries(),
+		leases: make(map[int64]*meta.RestoredLease, len(r.Meta.Leases)), kept: r.fixedBoundaries(),
 	}
 	for i := range r.Meta.Leases {
 		l.leases[r.Meta.Leases[i].ID] = &r.Meta.Leases[i]
@@ -53,13 +53,14 @@ func (r *Restore) Load(ctx context.Context, fs vfs.FS, e *engine.Engine, store *
 		defer l.outline.Close()
 		defer func() { err = errors.Join(err, l.tables.CloseTable(), l.derived.Close()) }()
 	}
-	step := r.stage(ctx, Loading, r.versions.size)
-	err = r.versions.rows.Each(func(key, row []byte) error { return cmp.Or(step(len(key)+len(row)), l.add(key, row)) })
+	err = r.eachSlice(ctx, Loading, func(slice *SortedVersions, step func(int) error) error {
+		return slice.rows.Each(func(key, row []byte) error { return cmp.Or(step(len(key)+len(row)), l.add(key, row)) })
+	})
 	if err != nil {
 		return err
 	}
 	r.Boundaries = append(r.Boundaries, l.kept...)
-	if err := errors.Join(l.checkFollows(nil), l.endRange(nil), r.versions.Close()); err != nil || store == nil {
+	if err := errors.Join(l.checkFollows(nil), l.endRange(nil), r.Close()); err != nil || store == nil {
 		return err
 	}
 	if err := l.derived.Each(func(key, value []byte) error { return cmp.Or(ctx.Err(), l.set(key, value)) }); err != nil {
@@ -83,11 +84,11 @@ type loader struct {
 	// those boundaries end an ingest, so the number of kept ones costs nothing.
 	rangeStart []byte
 	rangeBytes int64
-	// kept are the boundaries of operators and rules that are above the current key.
+	// kept are the boundaries of operators, rules and shares that are above the current key.
 	kept [][]byte
 
 	engine *engine.Engine
-	// store and derived are nil on a member without replicas.
+	// store and derived are nil if nothing is to be loaded.
 	store  *mvcc.Store
 	tables engine.Tables
 	// room is how much may be written before the free space is checked again.
@@ -100,6 +101,7 @@ type loader struct {
 	warned *placementpb.Tenant
 }
 
+// add takes the next row, and loads it if it stays and the member holds its key.
 func (l *loader) add(key, row []byte) error {
 	v := &l.current
 	if err := v.DecodeRow(key, row); err != nil {
@@ -119,9 +121,13 @@ func (l *loader) add(key, row []byte) error {
 		return err
 	}
 	l.noteLostSource(v)
-	l.rangeBytes += int64(len(v.Key)+len(v.Value)) + versionWeight
+	held, valueBytes := l.holds(v.Key), len(v.Value)
+	if !held {
+		valueBytes = valueLength(v)
+	}
+	l.rangeBytes += int64(len(v.Key)+valueBytes) + versionWeight
 	l.current, l.newer = l.newer, l.current
-	if l.store == nil {
+	if l.store == nil || !held {
 		return nil
 	}
 	if err := l.deriver.Rows(key, row, l.addDerived); err != nil {
@@ -163,11 +169,11 @@ func (l *loader) noteLostSource(v *mvcc.Version) {
 func (l *loader) createScratch() (scratch.RunFile, error) { return l.space.Create() }
 
 // floorOf returns the revision at which a key is compacted.
-func (l *loader) floorOf(key []byte) int64 {
-	if floor := l.floors.At(key); floor > max(l.Meta.Compacted, 0) {
+func (r *Restore) floorOf(key []byte) int64 {
+	if floor := r.floors.At(key); floor > max(r.Meta.Compacted, 0) {
 		return floor
 	}
-	return l.Meta.Compacted
+	return r.Meta.Compacted
 }
 
 // addDerived takes a row that is derived from the version being added.

@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -22,7 +21,7 @@ func NewPartialRestore(ctx context.Context, p *archive.Point, includes func(key 
 	return newRestore(space, opts, func(r *Restore) error { return r.readPoint(ctx, p, includes, false) })
 }
 
-// readPoint adopts the state of a point, and sorts the versions of the included keys.
+// readPoint adopts the state of a point, and reads the versions of the included keys.
 func (r *Restore) readPoint(ctx context.Context, p *archive.Point, includes func([]byte) bool, withAuth bool) error {
 	state, err := p.State()
 	if err != nil {
@@ -47,23 +46,25 @@ func (r *Restore) readPoint(ctx context.Context, p *archive.Point, includes func
 	if err := r.adoptFloorsOfPoint(p, state, saved.Tenants()); err != nil {
 		return err
 	}
-	if err := r.sortPoint(ctx, p, includes, state); err != nil {
+	if err := r.readPointVersions(ctx, p, includes, state); err != nil {
 		return err
 	}
 	return r.checkAccess(ctx, p, saved)
 }
 
-// sortPoint sorts the versions of the included keys, and completes the leases of the point's state.
-func (r *Restore) sortPoint(ctx context.Context, p *archive.Point, includes func([]byte) bool, state archive.State) error {
-	step, namesEndedLease := r.stage(ctx, Reading, p.Size()), false
-	err := p.Versions(step, func(v *mvcc.Version) error {
-		if !includes(v.Key) {
-			return nil
-		}
-		namesEndedLease = namesEndedLease || v.Lease != 0 && state.Leases[v.Lease] == 0
-		return r.versions.Add(v)
-	})
-	if err = cmp.Or(err, r.fingerprint()); err != nil || !namesEndedLease {
+// readPointVersions reads the versions of the included keys, and completes the leases of the point's state.
+func (r *Restore) readPointVersions(ctx context.Context, p *archive.Point, includes func([]byte) bool, state archive.State) error {
+	namesEndedLease := false
+	err := r.readVersions(ctx, input{p.Size(), func(step func(int) error, visit func(*mvcc.Version) error) error {
+		return p.Versions(step, func(v *mvcc.Version) error {
+			if !includes(v.Key) {
+				return nil
+			}
+			namesEndedLease = namesEndedLease || v.Lease != 0 && state.Leases[v.Lease] == 0
+			return visit(v)
+		})
+	}})
+	if err != nil || !namesEndedLease {
 		return err
 	}
 	return r.addEndedLeases(ctx, p, state)

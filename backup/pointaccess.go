@@ -153,10 +153,12 @@ func (r *Restore) CheckReaders(ctx context.Context, p *archive.Point, current fu
 	return exposed.Err(fmt.Sprintf("the prefix has other readers than at revision %d of the backup", p.Revision), "take their access away first")
 }
 
-// eachKey visits the keys that exist at the point, in order.
+// eachKey visits the keys that exist at the point, in order. It may leave out their values.
 func (r *Restore) eachKey(ctx context.Context, p *archive.Point, visit func(*mvcc.Version)) error {
-	return r.versions.Live(p.Revision, func(int) error { return ctx.Err() }, func(v *mvcc.Version) error {
-		visit(v)
-		return nil
+	return r.eachSlice(ctx, Verifying, func(slice *SortedVersions, step func(int) error) error {
+		return slice.Live(p.Revision, step, func(v *mvcc.Version) error {
+			visit(v)
+			return nil
+		})
 	})
 }

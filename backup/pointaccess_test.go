@@ -48,7 +48,6 @@ func TestFingerprintIgnoresTheDatesOfUsers(t *testing.T) {
 	var restores [2]Restore
 	for i := range restores {
 		restores[i].Meta.Auth = tenantOfUser(t, int64(i))
-		restores[i].versions = new(SortedVersions)
 		if err := restores[i].fingerprint(); err != nil {
 			t.Fatal(err)
 		}

@@ -19,6 +19,8 @@ import (
 	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/meta"
+	"github.com/hawser-kv/hawser/placement/planner"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 const (
@@ -36,7 +38,7 @@ const (
 // Stage names a pass of a restore over the data.
 type Stage string
 
-// The stages. A restore reads and then loads; Verifying is the only stage of Verify.
+// The stages. A restore reads, may verify leases and access, and then loads. Verifying is the only stage of Verify.
 const (
 	Verifying Stage = "verifying"
 	Reading   Stage = "reading"
@@ -62,11 +64,15 @@ type RestoreOptions struct {
 	AllowExposedKeys bool
 	// AllowCorruptData accepts a snapshot of an etcd that had a CORRUPT alarm.
 	AllowCorruptData bool
+	// Divide, unless nil, makes it the restore of one member's share, which only Load can use. It is called once, before anything
+	// is written, with the configuration and the estimated sizes of the restored keys. Its result covers the keyspace in order.
+	// The snapshot, backup or source is then read again, so it must stay open until Load returns.
+	Divide func(c *placementpb.Configuration, data []planner.KeyBytes) []Share
 	// Progress, unless nil, is called often with the finished fraction of a stage.
 	Progress func(stage Stage, fraction float64)
 }
 
-// Restore is a snapshot or a backup on its way into an engine: verified, and sorted by key in scratch space.
+// Restore is a snapshot or a backup on its way into an engine. It is verified and, unless it is divided, sorted by key in scratch space.
 type Restore struct {
 	// Meta is the cluster state. Load adds the ranges of the leases.
 	Meta meta.Restored
@@ -82,9 +88,16 @@ type Restore struct {
 	// UnknownLeases are the leases that got RestoreOptions.UnknownLeaseTTL, in ascending order.
 	UnknownLeases []int64
 
-	opts     RestoreOptions
-	space    scratch.Space
+	opts   RestoreOptions
+	space  scratch.Space
+	input  input
+	digest rowDigest
+	// versions is nil until one slice has all of them.
 	versions *SortedVersions
+	// shares are nil unless the restore is divided. demands ascend by key, and leastSlice is the size of the smallest slice.
+	shares     []Share
+	demands    []demand
+	leastSlice int64
 	// floors count where they are above Meta.Compacted.
 	floors mvcc.Thresholds
 }
@@ -102,7 +115,7 @@ func NewSourceRestore(ctx context.Context, s *Source, space scratch.Space, opts 
 			return err
 		}
 		r.adoptDates(slices.Clone(s.Dates))
-		return r.sortVersions(r.stage(ctx, Reading, s.Bytes), s.Each)
+		return r.readVersions(ctx, inputOf(s.Bytes, s.Each))
 	})
 }
 
@@ -112,7 +125,7 @@ func newRestore(space scratch.Space, opts RestoreOptions, read func(*Restore) er
 	if opts.BumpAtStart {
 		opts.BumpRevision = max(opts.BumpRevision, 1)
 	}
-	r := &Restore{opts: opts, space: space, versions: NewSortedVersions(space, scratch.DefaultSortBytes)}
+	r := &Restore{opts: opts, space: space}
 	if err := read(r); err != nil {
 		_ = r.Close() // Only scratch space is at stake.
 		return nil, err
@@ -121,7 +134,12 @@ func newRestore(space scratch.Space, opts RestoreOptions, read func(*Restore) er
 }
 
 // Close frees the scratch space.
-func (r *Restore) Close() error { return r.versions.Close() }
+func (r *Restore) Close() error {
+	if r.versions == nil {
+		return nil
+	}
+	return r.versions.Close()
+}
 
 func (r *Restore) read(ctx context.Context, file *etcdfile.Reader) error {
 	if r.opts.SkipHashCheck {
@@ -152,12 +170,26 @@ func (r *Restore) readContent(ctx context.Context, file *etcdfile.Reader) error 
 		r.adoptFloors(tenancy.FloorsFromList(state.Floors, r.Meta.Auth.Tenants()))
 	}
 	r.Warnings = append(r.Warnings, file.VersionWarnings()...)
-	return r.sortVersions(r.stage(ctx, Reading, file.Size()), file.Versions)
+	return r.readVersions(ctx, inputOf(file.Size(), file.Versions))
 }
 
-// sortVersions takes all versions and sets the fingerprint. step is told the size of each.
-func (r *Restore) sortVersions(step func(bytes int) error, each func(visit func(*mvcc.Version) error) error) error {
-	if err := each(func(v *mvcc.Version) error { return cmp.Or(step(len(v.Key)+len(v.Value)), r.versions.Add(v)) }); err != nil {
+// inputOf returns the input whose progress is the size of the keys and values that each has visited.
+func inputOf(bytes int64, each func(visit func(*mvcc.Version) error) error) input {
+	return input{bytes, func(step func(int) error, visit func(*mvcc.Version) error) error {
+		return each(func(v *mvcc.Version) error { return cmp.Or(step(len(v.Key)+len(v.Value)), visit(v)) })
+	}}
+}
+
+// readVersions makes the first pass over the versions, which divides or sorts them, and sets the fingerprint.
+func (r *Restore) readVersions(ctx context.Context, in input) (err error) {
+	r.input = in
+	if r.opts.Divide != nil {
+		err = r.divide(ctx)
+	} else {
+		r.versions = NewSortedVersions(r.space, scratch.DefaultSortBytes)
+		err = in.each(r.stage(ctx, Reading, in.bytes), func(v *mvcc.Version) error { return r.versions.addRow(r.digest.add(v)) })
+	}
+	if err != nil {
 		return err
 	}
 	return r.fingerprint()
@@ -206,7 +238,7 @@ func (r *Restore) fingerprint() error {
 			state = binary.AppendVarint(state, n)
 		}
 	}
-	add(r.Meta.Revision, r.Meta.Compacted, r.opts.RangeBytes, r.versions.size, int64(r.versions.checksum))
+	add(r.Meta.Revision, r.Meta.Compacted, r.opts.RangeBytes, r.digest.size, int64(r.digest.checksum))
 	for _, l := range r.Meta.Leases {
 		add(l.ID, l.TTL, l.Remaining)
 		if l.Tenant != 0 {
@@ -229,9 +261,14 @@ func (r *Restore) fingerprint() error {
 
 // stage returns a function that reports progress in bytes and notices cancellation.
 func (r *Restore) stage(ctx context.Context, stage Stage, total int64) func(bytes int) error {
+	return r.partOfStage(ctx, stage, 0, 1, total)
+}
+
+// partOfStage is stage for the work that begins at a fraction of the stage, and is some part of it.
+func (r *Restore) partOfStage(ctx context.Context, stage Stage, from, part float64, total int64) func(bytes int) error {
 	return steps(ctx, total, func(done int64) {
 		if r.opts.Progress != nil {
-			r.opts.Progress(stage, min(float64(done)/float64(total), 1))
+			r.opts.Progress(stage, from+part*min(float64(done)/float64(total), 1))
 		}
 	})
 }

@@ -15,9 +15,8 @@ import (
 type SortedVersions struct {
 	rows     *scratch.Sorter
 	key, row []byte
-	// size and checksum cover the rows in the order in which they were added.
-	size     int64
-	checksum uint32
+	// size is that of all rows.
+	size int64
 }
 
 // NewSortedVersions returns an empty set that uses about budget bytes of memory. The caller closes it.
@@ -28,10 +27,12 @@ func NewSortedVersions(space scratch.Space, budget int) *SortedVersions {
 // Add copies a version.
 func (s *SortedVersions) Add(v *mvcc.Version) error {
 	s.key, s.row = v.AppendRow(s.key[:0], s.row[:0])
-	table := crc32.MakeTable(crc32.Castagnoli)
-	s.checksum = crc32.Update(crc32.Update(s.checksum, table, s.key), table, s.row)
-	s.size += int64(len(s.key) + len(s.row))
-	return s.rows.Add(s.key, s.row)
+	return s.addRow(s.key, s.row)
+}
+
+func (s *SortedVersions) addRow(key, row []byte) error {
+	s.size += int64(len(key) + len(row))
+	return s.rows.Add(key, row)
 }
 
 // Newest visits, in key order, each key's newest version that accepts approves of. That may be a tombstone, and is
@@ -60,6 +61,22 @@ func (s *SortedVersions) Live(revision int64, step func(bytes int) error, visit 
 
 // Close frees the scratch space. It may be called again.
 func (s *SortedVersions) Close() error { return s.rows.Close() }
+
+// rowDigest covers versions as the engine's rows, in the order in which they were added.
+type rowDigest struct {
+	key, row []byte
+	size     int64
+	checksum uint32
+}
+
+// add returns the version's row, which is valid until the next call.
+func (d *rowDigest) add(v *mvcc.Version) (key, row []byte) {
+	d.key, d.row = v.AppendRow(d.key[:0], d.row[:0])
+	table := crc32.MakeTable(crc32.Castagnoli)
+	d.checksum = crc32.Update(crc32.Update(d.checksum, table, d.key), table, d.row)
+	d.size += int64(len(d.key) + len(d.row))
+	return d.key, d.row
+}
 
 // ChangeOf returns a version as an import writes it. It shares the bytes.
 func ChangeOf(v *mvcc.Version) importmark.Change {

@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -14,7 +13,6 @@ import (
 	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/raftlog"
 	"github.com/hawser-kv/hawser/range/replica"
@@ -25,6 +23,8 @@ type Founder struct {
 	NodeID uint64
 	// Cluster is nil if it is the only member.
 	Cluster *placementpb.Founding
+	// AutoReplicas is set if nobody has asked for Cluster's number of replicas.
+	AutoReplicas bool
 }
 
 func (m Founder) founding() membership.Founding {
@@ -34,26 +34,22 @@ func (m Founder) founding() membership.Founding {
 	return membership.Founding{Founding: m.Cluster}
 }
 
-// hasReplicas reports whether the member holds the first ranges.
-func (m Founder) hasReplicas() bool {
-	return slices.ContainsFunc(m.founding().FirstReplicas(), func(r *rangepb.Replica) bool { return r.NodeId == m.NodeID })
-}
-
-// clusterID depends on the members and on the data. All founders start at the same Raft index, so
-// members with different data must not take each other for one cluster.
-func (m Founder) clusterID(fingerprint [sha256.Size]byte) uint64 {
+// clusterID depends on the members, on the data and on its division. All founders start at the same Raft index, so
+// members that differ in any of these must not take each other for one cluster.
+func (m Founder) clusterID(fingerprint [sha256.Size]byte, d division) uint64 {
 	f, b := m.founding(), fingerprint[:]
 	for _, n := range append(f.IDs(), uint64(f.Replication())) {
 		b = binary.BigEndian.AppendUint64(b, n)
 	}
-	sum := sha256.Sum256(b)
+	sum := sha256.Sum256(d.appendTo(b, f.IDs()[:f.Replication()]))
 	return max(binary.BigEndian.Uint64(sum[:])>>1, 1)
 }
 
 // writeRestored does what a bootstrap does, for a cluster that starts at a snapshot's revision.
-func (m Founder) writeRestored(e *engine.Engine, r *backup.Restore) error {
+func (m Founder) writeRestored(e *engine.Engine, r *backup.Restore, shares division) error {
 	f := m.founding()
 	first := f.FirstRanges(e.Identity.ClusterID, r.Boundaries)
+	shares.assign(first)
 	for _, d := range first.Ranges[1:] {
 		d.AutomaticStart = !r.IsManual(d.Start)
 	}

@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
@@ -17,26 +18,56 @@ type Recovery struct {
 	stopped []*engine.Stopped
 }
 
-// PlanRecovery reads data directories without changing them. The caller closes the result.
-func PlanRecovery(ctx context.Context, dirs []string, opts recovery.Options) (*Recovery, error) {
-	return PlanRecoveryOn(ctx, vfs.Default, dirs, opts)
+// Directory is the data directory of a stopped node.
+type Directory struct {
+	// Name stands for it in the plan.
+	Name string
+	FS   vfs.FS
+	Path string
+	// Failure, unless nil, returns why FS has lost its way to the directory, or nil if it has not.
+	Failure func() error
 }
 
-// PlanRecoveryOn is PlanRecovery on a given file system.
-func PlanRecoveryOn(ctx context.Context, fs vfs.FS, dirs []string, opts recovery.Options) (_ *Recovery, err error) {
-	r := &Recovery{}
-	var survivors []recovery.Survivor
-	for _, dir := range dirs {
-		s, err := engine.OpenStopped(fs, dir)
-		if err != nil {
-			return nil, errors.Join(err, r.Close())
-		}
-		r.stopped, survivors = append(r.stopped, s), append(survivors, survivorOf(s))
+// Local returns directories on this machine's disks.
+func Local(paths ...string) []Directory { return LocalOn(vfs.Default, paths...) }
+
+// LocalOn is Local on a given file system.
+func LocalOn(fs vfs.FS, paths ...string) (dirs []Directory) {
+	for _, path := range paths {
+		dirs = append(dirs, Directory{Name: path, FS: fs, Path: path})
 	}
-	if r.Plan, err = recovery.NewPlan(ctx, survivors, opts); err != nil {
+	return dirs
+}
+
+// PlanRecovery reads data directories without changing them. The caller closes the result.
+func PlanRecovery(ctx context.Context, dirs []Directory, opts recovery.Options) (*Recovery, error) {
+	r := &Recovery{}
+	err := r.plan(ctx, dirs, opts)
+	// A plan passes over what it cannot read, but data that is merely out of reach is not lost.
+	for _, dir := range dirs {
+		if dir.Failure != nil {
+			err = cmp.Or(dir.Failure(), err)
+		}
+	}
+	if err != nil {
 		return nil, errors.Join(err, r.Close())
 	}
 	return r, nil
+}
+
+func (r *Recovery) plan(ctx context.Context, dirs []Directory, opts recovery.Options) (err error) {
+	var survivors []recovery.Survivor
+	for _, dir := range dirs {
+		s, err := engine.OpenStopped(dir.FS, dir.Path)
+		if err != nil {
+			return err
+		}
+		survivor := survivorOf(s)
+		survivor.Dir = dir.Name
+		r.stopped, survivors = append(r.stopped, s), append(survivors, survivor)
+	}
+	r.Plan, err = recovery.NewPlan(ctx, survivors, opts)
+	return err
 }
 
 func survivorOf(s *engine.Stopped) recovery.Survivor {

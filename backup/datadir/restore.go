@@ -21,6 +21,8 @@ import (
 	"github.com/hawser-kv/hawser/internal/logging"
 	"github.com/hawser-kv/hawser/internal/scratch"
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/placement/planner"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/engine"
 )
 
@@ -82,16 +84,18 @@ func RestoreBackup(ctx context.Context, point *archive.Point, target Target) (Re
 // restoreJob builds one member's data directory.
 type restoreJob struct {
 	Target
-	// read verifies and sorts the data.
-	read func(context.Context, scratch.Space) (*backup.Restore, error)
+	// read verifies the data.
+	read func(context.Context, scratch.Space, backup.RestoreOptions) (*backup.Restore, error)
+	// division is set by read.
+	division division
 	// source identifies an imported etcd data directory.
 	source string
 }
 
 // newJob returns the job that restores a snapshot, a point of a backup or a state.
 func newJob[Data any](target Target, read func(context.Context, Data, scratch.Space, backup.RestoreOptions) (*backup.Restore, error), data Data) *restoreJob {
-	return &restoreJob{Target: target, read: func(ctx context.Context, space scratch.Space) (*backup.Restore, error) {
-		return read(ctx, data, space, target.RestoreOptions)
+	return &restoreJob{Target: target, read: func(ctx context.Context, space scratch.Space, opts backup.RestoreOptions) (*backup.Restore, error) {
+		return read(ctx, data, space, opts)
 	}}
 }
 
@@ -128,6 +132,7 @@ func (j *restoreJob) run(ctx context.Context, staging *engine.Staging, accept fu
 	return restored, nil
 }
 
+// build creates the member's directory, with its share of the data.
 func (j *restoreJob) build(ctx context.Context, dir string) (Restored, error) {
 	if err := j.Founder.founding().Check(j.Founder.NodeID); err != nil {
 		return Restored{}, fmt.Errorf("a new cluster: %w", err)
@@ -136,12 +141,17 @@ func (j *restoreJob) build(ctx context.Context, dir string) (Restored, error) {
 	if err := space.Require(0); err != nil {
 		return Restored{}, err
 	}
-	r, err := j.read(ctx, space)
+	opts := j.RestoreOptions
+	opts.Divide = func(c *placementpb.Configuration, data []planner.KeyBytes) []backup.Share {
+		j.division = j.Founder.divide(c, data)
+		return j.division.sharesOf(j.Founder.NodeID)
+	}
+	r, err := j.read(ctx, space, opts)
 	if err != nil {
 		return Restored{}, err
 	}
 	defer r.Close()
-	clusterID, nodeID := j.Founder.clusterID(r.Fingerprint), j.Founder.NodeID
+	clusterID, nodeID := j.Founder.clusterID(r.Fingerprint, j.division), j.Founder.NodeID
 	e, err := engine.Open(engine.Standalone(engine.Config{
 		FS: j.fs(), Dir: dir, CacheBytes: restoreCacheBytes,
 		NewIDs: func() (uint64, uint64) { return clusterID, nodeID },
@@ -156,7 +166,7 @@ func (j *restoreJob) build(ctx context.Context, dir string) (Restored, error) {
 	return Restored{
 		ClusterID: clusterID, NodeID: nodeID, Revision: r.Meta.Revision,
 		Ranges: len(r.Boundaries) + 1, Leases: len(r.Meta.Leases), Keys: r.Keys, UnleasedKeys: r.Unleased,
-		Warnings: r.Warnings, UnknownLeases: r.UnknownLeases,
+		Warnings: append(r.Warnings, j.division.warnings(r.Meta.Configuration.GetSettings().GetRules())...), UnknownLeases: r.UnknownLeases,
 	}, nil
 }
 
@@ -169,20 +179,16 @@ func ScratchSpace(fs vfs.FS, dir string, free func() (uint64, error)) scratch.Sp
 	return scratch.Space{Dir: dir, Reserve: int64(diskspace.ReserveOf(usage.TotalBytes) / reservePerMarginByte), Free: free}
 }
 
-// fill loads the data into a new engine, writes the rows of the founder and completes it.
+// fill loads the member's share into a new engine, writes the rows of the founder and completes it.
 func (j *restoreJob) fill(ctx context.Context, e *engine.Engine, r *backup.Restore) error {
 	store, err := mvcc.Open(e.DB, mvcc.NoHost, mvcc.Options{})
 	if err != nil {
 		return err
 	}
-	var filled *mvcc.Store
-	if j.Founder.hasReplicas() {
-		filled = store
-	}
-	if err := cmp.Or(r.Load(ctx, j.fs(), e, filled), store.Close()); err != nil {
+	if err := cmp.Or(r.Load(ctx, j.fs(), e, store), store.Close()); err != nil {
 		return err
 	}
-	if err := j.Founder.writeRestored(e, r); err != nil {
+	if err := j.Founder.writeRestored(e, r, j.division); err != nil {
 		return err
 	}
 	return e.Complete()

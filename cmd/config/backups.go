@@ -27,6 +27,8 @@ type BackupConfig struct {
 	RestoreIgnoreNewest string
 	// RestoreBump is what a restore adds to the revision. If it is nil, the cluster bumps by the age of the data.
 	RestoreBump *uint64
+	// Founders describe the members among which a restore divides the data.
+	Founders FounderFlags
 }
 
 // The node checks the URLs at every start. An error from here would quote a password in one.
@@ -47,6 +49,8 @@ func (c *Config) backupOptions() []option {
 		integerOption("restore-revision", "revision to restore; 0 for the newest", &c.Backups.RestoreRevision, 0, maxRestoreRevision),
 		textOption("restore-ignore-newest", "name of the newest backup file, to confirm that --restore-backup or --restore-revision discards a later cluster's data",
 			&c.Backups.RestoreIgnoreNewest, checkNotBlank),
+		repeatable(listOption("restore-member-label", MemberLabelUsage, &c.Backups.Founders.Labels, anyList)),
+		repeatable(listOption("restore-member-disk", MemberDiskUsage, &c.Backups.Founders.Disks, anyList)),
 		{
 			name: "restore-bump-revision", usage: "added to the restored revision, so that watchers list again; auto never repeats a revision, and 0 keeps the history",
 			kind: numberOrText, highest: maxRestoreRevision,

@@ -75,6 +75,8 @@ func (c *Config) checkBootstrapMethod() error {
 		return errors.New("--discovery-srv-name needs --discovery-srv")
 	case len(c.Join) == 0:
 		return nil
+	case len(c.Backups.Founders.Labels)+len(c.Backups.Founders.Disks) > 0:
+		return errors.New("nodes with --join tell each other their labels and disks; remove --restore-member-label and --restore-member-disk")
 	case c.InitialClusterToken == DefaultClusterToken && !c.AcceptJoins: // Validate reports that case.
 		return errDefaultToken
 	case !slices.ContainsFunc(c.Join, func(u url.URL) bool { return !slices.Contains(c.InitialAdvertisePeerURLs, u) }):

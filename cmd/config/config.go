@@ -151,7 +151,8 @@ type Config struct {
 	// AcceptProxies admits standalone proxies that have no peer certificate, although clients need a
 	// credential. It also opens the peer port of a single node. That of a larger cluster is always open.
 	AcceptProxies bool
-	// AllowAnonymous lets a standalone proxy serve clients without the certificate that the members demand.
+	// AllowAnonymous lets a standalone proxy serve clients without the certificate that the members demand, and
+	// `recover serve` serve a directory to callers without a peer's.
 	AllowAnonymous bool
 	// SnapshotRateBytes bounds the bytes a second of all snapshots that this node sends. 0 leaves that to the node.
 	SnapshotRateBytes int64

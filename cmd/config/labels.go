@@ -7,10 +7,14 @@ import (
 )
 
 func (c *Config) labelOption() option {
-	o := listOption("label", "KEY=VALUE, a property of this member for placement rules; may be repeated", &c.Labels, func(labels []string) error {
+	return repeatable(listOption("label", "KEY=VALUE, a property of this member for placement rules; may be repeated", &c.Labels, func(labels []string) error {
 		_, err := placementpb.ParseNodeLabels(labels)
 		return err
-	})
+	}))
+}
+
+// repeatable lets each use of a flag add to its list.
+func repeatable(o option) option {
 	o.repeatable = true
 	return o
 }

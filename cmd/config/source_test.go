@@ -105,6 +105,8 @@ var accepted = []struct {
 	{"restore-backup", "000001-0a", func(c Config) bool { return c.Backups.RestoreBackup == "000001-0a" }},
 	{"restore-revision", "7", func(c Config) bool { return c.Backups.RestoreRevision == 7 }},
 	{"restore-ignore-newest", "a.hbk", func(c Config) bool { return c.Backups.RestoreIgnoreNewest == "a.hbk" }},
+	{"restore-member-label", "a:zone=b", func(c Config) bool { return c.Backups.Founders.Labels[0] == "a:zone=b" }},
+	{"restore-member-disk", "a:1TB", func(c Config) bool { return c.Backups.Founders.Disks[0] == "a:1TB" }},
 	{"restore-bump-revision", "0", func(c Config) bool { return *c.Backups.RestoreBump == 0 }},
 	{"restore-bump-revision", "auto", func(c Config) bool { return c.Backups.RestoreBump == nil }},
 	{"force-new-cluster", "true", func(c Config) bool { return c.ForceNewCluster }},

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/cmd/pki"
 	"github.com/hawser-kv/hawser/internal/clock"
 	"github.com/hawser-kv/hawser/internal/risk"
@@ -103,7 +104,7 @@ func (a *app) initialize(plan pki.Plan, settings, labels, args []string) error {
 // labelPlannedNodes gives the nodes the labels that are written as [NAME:]KEY=VALUE.
 func labelPlannedNodes(nodes []pki.Node, labels []string) error {
 	for _, text := range labels {
-		name, label := cutLabelTarget(text)
+		name, label := config.CutLabelTarget(text)
 		used := false
 		for i, n := range nodes {
 			if name == "" || name == n.Name {

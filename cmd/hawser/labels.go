@@ -72,10 +72,3 @@ func labelsText(labels []string) string { return orDash(strings.Join(labels, ","
 func withoutZone(labels []string) []string {
 	return slices.DeleteFunc(slices.Clone(labels), func(label string) bool { return strings.HasPrefix(label, placementpb.ZoneLabel+"=") })
 }
-
-// cutLabelTarget splits [TARGET:]KEY=VALUE. No key has a colon.
-func cutLabelTarget(text string) (target, label string) {
-	key, _, _ := strings.Cut(text, "=")
-	colon := strings.LastIndex(key, ":")
-	return text[:max(colon, 0)], text[colon+1:]
-}

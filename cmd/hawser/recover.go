@@ -15,18 +15,20 @@ import (
 func recoverCommand(a *app) *cobra.Command {
 	cmd := group("recover", "Build a new cluster from the data of surviving members",
 		`Use these commands when the cluster, or some of its ranges, has lost its quorum for good.
-Stop all members, and copy their data directories to one machine. The directories are only read.`)
+Stop all members. Name each surviving data directory by its path, or by the URL at which
+'hawser recover serve' has it on its own machine. The directories are only read.`)
 	c := &recoverPlan{app: a}
-	plan := &cobra.Command{Use: "plan DIR...", Short: "Show what a recovery would keep and lose", Args: cobra.MinimumNArgs(1), RunE: c.run}
+	plan := &cobra.Command{Use: "plan {DIR | URL}...", Short: "Show what a recovery would keep and lose", Args: cobra.MinimumNArgs(1), RunE: c.run}
 	c.addFlags(plan)
-	cmd.AddCommand(plan, recoverApplyCommand(a))
+	cmd.AddCommand(plan, recoverApplyCommand(a), recoverServeCommand(a))
 	return cmd
 }
 
 // recoverPlan is `recover plan`, which `recover apply` begins with.
 type recoverPlan struct {
 	*app
-	opts recovery.Options
+	opts   recovery.Options
+	access survivorAccess
 }
 
 func (c *recoverPlan) addFlags(cmd *cobra.Command) {
@@ -35,6 +37,7 @@ func (c *recoverPlan) addFlags(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&c.opts.AllowEmptySpans, string(risk.AllowEmptySpans), false, "lose the keys of which no directory has a replica")
 	cmd.Flags().BoolVar(&c.opts.AllowOldMeta, string(risk.AllowOldMeta), false, "take users, roles and leases from a member that had left the meta group")
 	cmd.Flags().BoolVar(&c.opts.AllowSecondPrimary, string(risk.AllowSecondPrimary), false, "make a follower or a fenced cluster accept writes")
+	c.access.addFlags(cmd.Flags())
 	c.out.addFlag(cmd)
 }
 
@@ -60,7 +63,11 @@ func (c *recoverPlan) run(cmd *cobra.Command, dirs []string) error {
 }
 
 // withPlan prints the plan's text, calls then, and prints the JSON, to which then may add.
-func (c *recoverPlan) withPlan(ctx context.Context, dirs []string, then func(*datadir.Recovery, *object) error) error {
+func (c *recoverPlan) withPlan(ctx context.Context, names []string, then func(*datadir.Recovery, *object) error) error {
+	dirs, err := c.access.open(ctx, names)
+	if err != nil {
+		return unchangedIfInterrupted(err)
+	}
 	r, err := datadir.PlanRecovery(ctx, dirs, c.opts)
 	if err != nil {
 		return unchangedIfInterrupted(err)
@@ -77,10 +84,11 @@ func (c *recoverPlan) withPlan(ctx context.Context, dirs []string, then func(*da
 func recoverApplyCommand(a *app) *cobra.Command {
 	c, m := &recoverPlan{app: a}, new(restoreFlags)
 	cmd := &cobra.Command{
-		Use:   "apply DIR...",
+		Use:   "apply {DIR | URL}...",
 		Short: "Create a member's data directory from the data of surviving members",
 		Long: `By default the new cluster has one member, and you add others to it. For a larger one, run this once
-for each member, with the same flags except --name, --data-dir and --initial-advertise-peer-urls.`,
+for each member, with the same flags except --name, --data-dir and --initial-advertise-peer-urls.
+Each gets only its share of the data.`,
 		Args: cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, dirs []string) error { return c.apply(cmd, dirs, m) },
 	}

@@ -145,6 +145,8 @@ func (f *restoreFlags) addMemberFlags(flags *pflag.FlagSet) {
 	flags.StringVar(&f.InitialClusterToken, "initial-cluster-token", config.DefaultClusterToken, "token from which the member IDs are derived")
 	flags.StringVar(&f.peerURLs, "initial-advertise-peer-urls", config.DefaultPeerURL, "peer URLs of this member")
 	flags.StringVar(&f.replicas, "replicas", "auto", "replicas of each range, as for the server")
+	flags.StringSliceVar(&f.Backups.Founders.Labels, "member-label", nil, config.MemberLabelUsage)
+	flags.StringSliceVar(&f.Backups.Founders.Disks, "member-disk", nil, config.MemberDiskUsage)
 	flags.Uint64Var(&f.BumpRevision, "bump-revision", 0, "add this to the revision; needs --mark-compacted")
 	flags.BoolVar(&f.markCompacted, "mark-compacted", false, "mark the bumped revision as compacted, so that watchers list again")
 }
@@ -167,7 +169,7 @@ func (f *restoreFlags) parse() (err error) {
 		f.InitialAdvertisePeerURLs = append(f.InitialAdvertisePeerURLs, *u)
 	}
 	f.EnsureDefaults()
-	_, err = f.Cluster()
+	_, err = f.Target()
 	return err
 }
 

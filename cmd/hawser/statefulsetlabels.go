@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -15,7 +16,7 @@ import (
 func labelsByOrdinal(texts []string) (map[int][]string, error) {
 	labels := map[int][]string{}
 	for _, text := range texts {
-		target, label := cutLabelTarget(text)
+		target, label := config.CutLabelTarget(text)
 		ordinal, err := strconv.Atoi(target)
 		if err != nil || ordinal < 0 {
 			return nil, failf(exitUsage, "--label=%s is not of the form ORDINAL:KEY=VALUE", printable(text))

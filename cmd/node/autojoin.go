@@ -82,6 +82,7 @@ func (n *Node) awaitTicket(ctx context.Context) (*membership.JoinTicket, error) 
 		return nil, err
 	}
 	if c.Backups.RestoreFrom != "" {
+		describeFounder(c, cfg.Self)
 		cfg.ChooseSeed = func(ctx context.Context) ([]byte, error) {
 			seed, err := seedOf(n.process).Choose(ctx)
 			return seed, ofRestoreFrom(err)
@@ -107,7 +108,7 @@ func (n *Node) awaitTicket(ctx context.Context) (*membership.JoinTicket, error) 
 		if err := promises.Close(); err != nil {
 			return nil, err
 		}
-		target := seedTarget(n.process, datadir.Founder{NodeID: ticket.NodeID, Cluster: ticket.Founding})
+		target := seedTarget(n.process, datadir.Founder{NodeID: ticket.NodeID, Cluster: ticket.Founding, AutoReplicas: c.Replicas == config.ReplicasAuto})
 		return nil, ofRestoreFrom(seedOf(n.process).Restore(ctx, agreement.Seed, target, datadir.AnyCluster))
 	}
 	return &ticket, nil

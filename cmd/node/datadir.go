@@ -15,7 +15,7 @@ import (
 
 // RestoreConfig describes the member that a restore creates.
 type RestoreConfig struct {
-	// Config supplies Name, DataDir, Replicas and the --initial-* settings.
+	// Config supplies Name, DataDir, Replicas, Backups.Founders and the --initial-* settings.
 	config.Config
 	backup.RestoreOptions
 }
@@ -27,11 +27,22 @@ func (c RestoreConfig) Target() (datadir.Target, error) {
 	if err != nil {
 		return datadir.Target{}, err
 	}
+	founder, err := founderOf(&c.Config, cluster)
+	if err != nil {
+		return datadir.Target{}, fmt.Errorf("--%w", err)
+	}
+	return datadir.Target{Dir: c.DataDir, Founder: founder, RestoreOptions: c.RestoreOptions}, nil
+}
+
+// founderOf returns the member that restores its share of a cluster. An error begins with the end of a flag's name.
+func founderOf(c *config.Config, cluster config.Cluster) (datadir.Founder, error) {
 	_, nodeID := idsOf(cluster, c.Name)()
-	return datadir.Target{
-		Dir: c.DataDir, Founder: datadir.Founder{NodeID: nodeID, Cluster: foundingOf(cluster, c.Replicas)},
-		RestoreOptions: c.RestoreOptions,
-	}, nil
+	f := datadir.Founder{NodeID: nodeID, Cluster: foundingOf(cluster, c.Replicas), AutoReplicas: c.Replicas == config.ReplicasAuto}
+	members := f.Cluster.GetMembers()
+	if f.Cluster == nil { // The flags are only checked.
+		members = []*placementpb.FoundingMember{{Name: c.Name}}
+	}
+	return f, c.Backups.Founders.Describe(members)
 }
 
 func importOf(c *Config) *datadir.Import {

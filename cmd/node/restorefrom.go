@@ -8,8 +8,10 @@ import (
 	"github.com/hawser-kv/hawser/backup/archive"
 	"github.com/hawser-kv/hawser/backup/datadir"
 	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/internal/capacity/diskspace"
 	"github.com/hawser-kv/hawser/internal/textfile"
 	"github.com/hawser-kv/hawser/placement/membership"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/engine"
 )
 
@@ -65,6 +67,15 @@ func seedTarget(n *process, founder datadir.Founder) datadir.Target {
 	return target
 }
 
+// describeFounder tells the other nodes of --join what they need to give this one its share of a backup.
+func describeFounder(c *Config, self *placementpb.FoundingMember) {
+	var record placementpb.Node
+	c.ApplyLabels(&record)
+	disk, _ := c.FS.GetDiskUsage(c.DataDir) // If a size is unknown, all count as equal.
+	usage := diskspace.Usage{Free: disk.AvailBytes, Quota: uint64(max(c.QuotaBackendBytes, 0))}
+	self.Labels, self.Capacity = record.AllLabels(), usage.Size()
+}
+
 // restoreFounder carries out --restore-from on a node without data that founds the cluster of its
 // --initial-* flags. Nobody chooses for these founders, so each compares its result with those that
 // are running. The cluster ID depends on the data, which keeps apart any that this misses.
@@ -78,12 +89,15 @@ func restoreFounder(ctx context.Context, n *process, cluster config.Cluster) (er
 			return err
 		}
 	}
-	_, nodeID := idsOf(cluster, c.Name)()
+	founder, err := founderOf(&c.Config, cluster)
+	if err != nil {
+		return fmt.Errorf("--restore-%w", err)
+	}
 	seed := seedOf(n)
 	for _, other := range runningFounders(ctx, n, cluster) {
-		if other.Members.Removed(nodeID) {
+		if other.Members.Removed(founder.NodeID) {
 			return fmt.Errorf("this member was removed from cluster %x, which is running: add it as a new member (docs/reference/membership.md)", other.ClusterId)
-		} else if other.Members.Get(nodeID).Started() {
+		} else if other.Members.Get(founder.NodeID).Started() {
 			return fmt.Errorf("this member has lost its data, and a member of its cluster %x is running: %s", other.ClusterId, survivorAdvice)
 		}
 		seed.Running = other.ClusterId
@@ -108,7 +122,7 @@ func restoreFounder(ctx context.Context, n *process, cluster config.Cluster) (er
 	if chosen == nil {
 		return agrees(cluster.ID)
 	}
-	return seed.Restore(ctx, chosen, seedTarget(n, datadir.Founder{NodeID: nodeID, Cluster: foundingOf(cluster, c.Replicas)}), agrees)
+	return seed.Restore(ctx, chosen, seedTarget(n, founder), agrees)
 }
 
 // runningFounders returns the answers of the other founders that are up.

@@ -7,6 +7,7 @@ package scratch
 import (
 	"errors"
 	"fmt"
+	"math"
 	"os"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -38,18 +39,25 @@ func (s Space) Require(size int64) error {
 		return fmt.Errorf("%w: %s is in memory, and %d MiB more would exceed the memory limit; raise that, or set TMPDIR to a directory on a disk",
 			ErrNoSpace, s.Dir, size>>20+1)
 	}
+	room, err := s.Room()
+	if err != nil || room >= size {
+		return err
+	}
+	return fmt.Errorf("%w in %s: %d MiB are needed and %d MiB are free; free some space and try again",
+		ErrNoSpace, s.Dir, (size+s.Reserve)>>20+1, (room+s.Reserve)>>20)
+}
+
+// Room returns how many more bytes the disk takes beyond the reserve. That may be negative.
+func (s Space) Room() (int64, error) {
+	const unlimited = math.MaxInt64 / 2
 	free, err := s.free()
 	if errors.Is(err, vfs.ErrUnsupported) {
-		return nil // a write that does not fit fails by itself
+		return unlimited, nil // a write that does not fit fails by itself
 	}
 	if err != nil {
-		return fmt.Errorf("check the free space in %s: %w", s.Dir, err)
+		return 0, fmt.Errorf("check the free space in %s: %w", s.Dir, err)
 	}
-	if need := uint64(size + s.Reserve); free < need {
-		return fmt.Errorf("%w in %s: %d MiB are needed and %d MiB are free; free some space and try again",
-			ErrNoSpace, s.Dir, need>>20+1, free>>20)
-	}
-	return nil
+	return int64(min(free, unlimited)) - s.Reserve, nil
 }
 
 func (s Space) free() (uint64, error) {

@@ -169,7 +169,7 @@ func (o *Operator) ruleOnSettings(r *placementpb.PlacementRequest) ruling {
 	if r.Settings.GetRules() != nil {
 		return rejection(outcomeInvalid, "rules are no setting")
 	}
-	if rule := o.view.layout.RuleFor(nil); r.Replicas != 0 && limitsMembers(rule) {
+	if rule := o.view.layout.RuleFor(nil); r.Replicas != 0 && rule.LimitsMembers() {
 		if l := planner.RangeLayout(o.view.members, int(r.Replicas)).Under(rule); l.Candidates() < l.Voters() {
 			return rejection(outcomeImpossible, "ranges would need %d nodes, and only %d meet the default rule", l.Voters(), l.Candidates())
 		}

@@ -33,17 +33,12 @@ func (o *Operator) ruleOnSetRule(r *placementpb.PlacementRequest, found *finding
 	now := uint32(o.view.layout.Voters())
 	if rule.Name != placementpb.DefaultRule {
 		rule.Replicas = cmp.Or(rule.Replicas, now)
-	} else if replicas, rule.Replicas = rule.Replicas, 0; limitsMembers(rule) && o.view.replicasAreAuto() {
+	} else if replicas, rule.Replicas = rule.Replicas, 0; rule.LimitsMembers() && o.view.replicasAreAuto() {
 		replicas = cmp.Or(replicas, now)
-	} else if limitsMembers(rule) { // The number may come from a flag, and a backup needs it.
+	} else if rule.LimitsMembers() { // The number may come from a flag, and a backup needs it.
 		replicas = cmp.Or(replicas, uint32(o.view.replicaTarget(o.view.records().Proposed)))
 	}
 	return o.changeRules(r, found, rules.With(rule), rule, replicas)
-}
-
-// limitsMembers reports whether a rule has labels that keep its ranges off some members.
-func limitsMembers(rule *placementpb.Rule) bool {
-	return len(rule.GetRequire())+len(rule.GetForbid()) > 0
 }
 
 // askedReplicas returns the number of replicas that an operator has named, or 0 for auto.

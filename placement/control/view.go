@@ -100,7 +100,7 @@ func (v *view) replicaTarget(list *placementpb.NodeList) int {
 	if n := list.GetHeader().GetReplicas(); n > 0 {
 		return int(n)
 	}
-	if v.cfg.AskedReplicas == 0 && limitsMembers(list.Rules().For(nil)) {
+	if v.cfg.AskedReplicas == 0 && list.Rules().For(nil).LimitsMembers() {
 		return cmp.Or(int(list.Header.Settings.GetAskedReplicas()), v.cfg.Replicas)
 	}
 	return v.cfg.Replicas

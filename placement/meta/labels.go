@@ -8,9 +8,9 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
-// keepLabels gives the record of a node that has started again the labels that it had, except where its configuration has
+// KeepLabels gives the record of a node that has started again the labels that it had, except where its configuration has
 // changed since its last start. So the last change wins, whether it was an operator's or the configuration's.
-func keepLabels(record, known *placementpb.Node) {
+func KeepLabels(record, known *placementpb.Node) {
 	record.Zone, record.Labels = known.Zone, known.Labels
 	var changes []*placementpb.Label
 	for _, dropped := range labelsNotIn(known.ConfiguredLabels, record.ConfiguredLabels) {

@@ -14,7 +14,7 @@ import (
 const IncarnationBytes = 16
 
 // Registered returns what is on record of a node after it has said what it is: its peer URLs are those
-// that it had before, and its labels follow keepLabels. If nothing changes, the record is nil. A refusal is not 0.
+// that it had before, and its labels follow KeepLabels. If nothing changes, the record is nil. A refusal is not 0.
 // Before RulesVersion the labels are taken unchecked and as they are, because an earlier release does so.
 //
 // Who is not on record is no member. But a cluster that was made by a node alone has
@@ -39,7 +39,7 @@ func (s *State) Registered(n *placementpb.Node) (record *placementpb.Node, refus
 		record.PeerUrls = known.PeerUrls
 	}
 	if hasRules {
-		keepLabels(record, known)
+		KeepLabels(record, known)
 	}
 	if proto.Equal(known, record) {
 		return nil, 0

@@ -6880,7 +6880,9 @@ type Configuration struct {
 	Settings *Settings              `protobuf:"bytes,1,opt,name=settings,proto3" json:"settings,omitempty"`
 	Policy   *Policy                `protobuf:"bytes,2,opt,name=policy,proto3" json:"policy,omitempty"`
 	// boundaries are the keys at which operators have split ranges, ascending.
-	Boundaries    [][]byte `protobuf:"bytes,3,rep,name=boundaries,proto3" json:"boundaries,omitempty"`
+	Boundaries [][]byte `protobuf:"bytes,3,rep,name=boundaries,proto3" json:"boundaries,omitempty"`
+	// members are those that have labels, with nothing but these and their names.
+	Members       []*Node `protobuf:"bytes,4,rep,name=members,proto3" json:"members,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6932,6 +6934,13 @@ func (x *Configuration) GetPolicy() *Policy {
 func (x *Configuration) GetBoundaries() [][]byte {
 	if x != nil {
 		return x.Boundaries
+	}
+	return nil
+}
+
+func (x *Configuration) GetMembers() []*Node {
+	if x != nil {
+		return x.Members
 	}
 	return nil
 }
@@ -10634,10 +10643,14 @@ func (x *FoundingAgreement) GetSeed() []byte {
 
 // FoundingMember is a node of a new cluster.
 type FoundingMember struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	NodeId        uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	PeerUrls      []string               `protobuf:"bytes,3,rep,name=peer_urls,json=peerUrls,proto3" json:"peer_urls,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	NodeId   uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	Name     string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	PeerUrls []string               `protobuf:"bytes,3,rep,name=peer_urls,json=peerUrls,proto3" json:"peer_urls,omitempty"`
+	// labels are those of its configuration, the zone included, and capacity is the size of its disk or quota, or 0 if that
+	// is unknown. Only a restore sets them, and divides the data by them.
+	Labels        []*Label `protobuf:"bytes,4,rep,name=labels,proto3" json:"labels,omitempty"`
+	Capacity      int64    `protobuf:"varint,5,opt,name=capacity,proto3" json:"capacity,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -10691,6 +10704,20 @@ func (x *FoundingMember) GetPeerUrls() []string {
 		return x.PeerUrls
 	}
 	return nil
+}
+
+func (x *FoundingMember) GetLabels() []*Label {
+	if x != nil {
+		return x.Labels
+	}
+	return nil
+}
+
+func (x *FoundingMember) GetCapacity() int64 {
+	if x != nil {
+		return x.Capacity
+	}
+	return 0
 }
 
 var File_proto_placementpb_placement_proto protoreflect.FileDescriptor
@@ -11169,13 +11196,14 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x11next_meta_replica\x18\x03 \x01(\x04R\x0fnextMetaReplica\x12\x18\n" +
 	"\aremoved\x18\x04 \x03(\x04R\aremoved\x128\n" +
 	"\bsettings\x18\x05 \x01(\v2\x1c.hawser.placementpb.SettingsR\bsettings\x12#\n" +
-	"\rformer_voters\x18\x06 \x01(\rR\fformerVoters\"\x9d\x01\n" +
+	"\rformer_voters\x18\x06 \x01(\rR\fformerVoters\"\xd1\x01\n" +
 	"\rConfiguration\x128\n" +
 	"\bsettings\x18\x01 \x01(\v2\x1c.hawser.placementpb.SettingsR\bsettings\x122\n" +
 	"\x06policy\x18\x02 \x01(\v2\x1a.hawser.placementpb.PolicyR\x06policy\x12\x1e\n" +
 	"\n" +
 	"boundaries\x18\x03 \x03(\fR\n" +
-	"boundaries\"\x9e\x05\n" +
+	"boundaries\x122\n" +
+	"\amembers\x18\x04 \x03(\v2\x18.hawser.placementpb.NodeR\amembers\"\x9e\x05\n" +
 	"\x0fPlacementResult\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x18\n" +
 	"\arefused\x18\x02 \x01(\bR\arefused\x129\n" +
@@ -11468,11 +11496,13 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x11FoundingAgreement\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x12\n" +
-	"\x04seed\x18\x02 \x01(\fR\x04seed\"Z\n" +
+	"\x04seed\x18\x02 \x01(\fR\x04seed\"\xa9\x01\n" +
 	"\x0eFoundingMember\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1b\n" +
-	"\tpeer_urls\x18\x03 \x03(\tR\bpeerUrls*\xa2\t\n" +
+	"\tpeer_urls\x18\x03 \x03(\tR\bpeerUrls\x121\n" +
+	"\x06labels\x18\x04 \x03(\v2\x19.hawser.placementpb.LabelR\x06labels\x12\x1a\n" +
+	"\bcapacity\x18\x05 \x01(\x03R\bcapacity*\xa2\t\n" +
 	"\rRefusalReason\x12\x1e\n" +
 	"\x1aREFUSAL_REASON_UNSPECIFIED\x10\x00\x12!\n" +
 	"\x1dREFUSAL_REASON_NOT_REGISTERED\x10\x01\x12\x1e\n" +
@@ -11900,97 +11930,99 @@ var file_proto_placementpb_placement_proto_depIdxs = []int32{
 	154, // 156: hawser.placementpb.MembershipHeader.settings:type_name -> hawser.placementpb.Settings
 	154, // 157: hawser.placementpb.Configuration.settings:type_name -> hawser.placementpb.Settings
 	144, // 158: hawser.placementpb.Configuration.policy:type_name -> hawser.placementpb.Policy
-	0,   // 159: hawser.placementpb.PlacementResult.reason:type_name -> hawser.placementpb.RefusalReason
-	155, // 160: hawser.placementpb.PlacementResult.outcome:type_name -> hawser.placementpb.PlacementOutcome
-	156, // 161: hawser.placementpb.PlacementResult.job:type_name -> hawser.placementpb.PlacementJob
-	156, // 162: hawser.placementpb.PlacementResult.plan:type_name -> hawser.placementpb.PlacementJob
-	157, // 163: hawser.placementpb.PlacementResult.status:type_name -> hawser.placementpb.PlacementStatus
-	158, // 164: hawser.placementpb.PlacementResult.preview:type_name -> hawser.placementpb.Preview
-	159, // 165: hawser.placementpb.PlacementResult.risks:type_name -> hawser.placementpb.Risk
-	160, // 166: hawser.placementpb.PlacementResult.ledgers:type_name -> hawser.placementpb.Ledgers
-	161, // 167: hawser.placementpb.PlacementResult.recovery:type_name -> hawser.placementpb.Recovery
-	6,   // 168: hawser.placementpb.MemberRequest.action:type_name -> hawser.placementpb.MemberRequest.Action
-	0,   // 169: hawser.placementpb.MemberResult.reason:type_name -> hawser.placementpb.RefusalReason
-	73,  // 170: hawser.placementpb.MemberResult.nodes:type_name -> hawser.placementpb.NodeList
-	79,  // 171: hawser.placementpb.MemberResult.jobs:type_name -> hawser.placementpb.Job
-	7,   // 172: hawser.placementpb.Job.kind:type_name -> hawser.placementpb.Job.Kind
-	162, // 173: hawser.placementpb.ReplicaIntent.change:type_name -> hawser.rangepb.ReplicaChange
-	80,  // 174: hawser.placementpb.ReplicaPoll.intent:type_name -> hawser.placementpb.ReplicaIntent
-	139, // 175: hawser.placementpb.ReplicaReport.desc:type_name -> hawser.rangepb.RangeDescriptor
-	163, // 176: hawser.placementpb.ReplicaReport.progress:type_name -> hawser.rangepb.ReplicaProgress
-	139, // 177: hawser.placementpb.ChangeReplicas.ended:type_name -> hawser.rangepb.RangeDescriptor
-	80,  // 178: hawser.placementpb.ChangeReplicas.begun:type_name -> hawser.placementpb.ReplicaIntent
-	72,  // 179: hawser.placementpb.NodeRegister.node:type_name -> hawser.placementpb.Node
-	0,   // 180: hawser.placementpb.NodeResult.reason:type_name -> hawser.placementpb.RefusalReason
-	73,  // 181: hawser.placementpb.NodeResult.nodes:type_name -> hawser.placementpb.NodeList
-	28,  // 182: hawser.placementpb.LeaseClose.owner:type_name -> hawser.placementpb.TxnID
-	28,  // 183: hawser.placementpb.LeaseOpen.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 184: hawser.placementpb.LeaseAnswer.reason:type_name -> hawser.placementpb.RefusalReason
-	93,  // 185: hawser.placementpb.LeaseAnswer.spans:type_name -> hawser.placementpb.LeaseSpan
-	0,   // 186: hawser.placementpb.LeaseListed.reason:type_name -> hawser.placementpb.RefusalReason
-	164, // 187: hawser.placementpb.FollowRequest.change:type_name -> hawser.placementpb.FollowChange
-	97,  // 188: hawser.placementpb.FollowRequest.ingest:type_name -> hawser.placementpb.Ingest
-	26,  // 189: hawser.placementpb.Ingest.participants:type_name -> hawser.placementpb.Participant
-	115, // 190: hawser.placementpb.Ingest.leases:type_name -> hawser.placementpb.MetaLease
-	61,  // 191: hawser.placementpb.Ingest.auth:type_name -> hawser.placementpb.AuthSnapshot
-	145, // 192: hawser.placementpb.Ingest.floors:type_name -> hawser.placementpb.Floor
-	98,  // 193: hawser.placementpb.Ingest.lease_uses:type_name -> hawser.placementpb.LeaseUse
-	0,   // 194: hawser.placementpb.FollowResult.reason:type_name -> hawser.placementpb.RefusalReason
-	146, // 195: hawser.placementpb.FollowResult.state:type_name -> hawser.placementpb.FollowState
-	146, // 196: hawser.placementpb.FollowCommand.state:type_name -> hawser.placementpb.FollowState
-	107, // 197: hawser.placementpb.FollowCommand.transaction:type_name -> hawser.placementpb.Transaction
-	115, // 198: hawser.placementpb.FollowCommand.leases:type_name -> hawser.placementpb.MetaLease
-	61,  // 199: hawser.placementpb.FollowCommand.auth:type_name -> hawser.placementpb.AuthSnapshot
-	145, // 200: hawser.placementpb.FollowCommand.former_floors:type_name -> hawser.placementpb.Floor
-	102, // 201: hawser.placementpb.MetaCommand.bootstrap:type_name -> hawser.placementpb.Bootstrap
-	103, // 202: hawser.placementpb.MetaCommand.raise_bound:type_name -> hawser.placementpb.RaiseBound
-	104, // 203: hawser.placementpb.MetaCommand.hand_over:type_name -> hawser.placementpb.HandOver
-	105, // 204: hawser.placementpb.MetaCommand.activate:type_name -> hawser.placementpb.Activate
-	106, // 205: hawser.placementpb.MetaCommand.deactivate:type_name -> hawser.placementpb.DeactivateRange
-	107, // 206: hawser.placementpb.MetaCommand.transaction:type_name -> hawser.placementpb.Transaction
-	108, // 207: hawser.placementpb.MetaCommand.split:type_name -> hawser.placementpb.Split
-	109, // 208: hawser.placementpb.MetaCommand.reported:type_name -> hawser.placementpb.Reported
-	110, // 209: hawser.placementpb.MetaCommand.compact:type_name -> hawser.placementpb.Compact
-	48,  // 210: hawser.placementpb.MetaCommand.auth:type_name -> hawser.placementpb.AuthChange
-	140, // 211: hawser.placementpb.MetaCommand.cluster_version:type_name -> hawser.placementpb.ClusterVersion
-	71,  // 212: hawser.placementpb.MetaCommand.alarm:type_name -> hawser.placementpb.AlarmChange
-	111, // 213: hawser.placementpb.MetaCommand.grant_leases:type_name -> hawser.placementpb.GrantLeases
-	112, // 214: hawser.placementpb.MetaCommand.record_leases:type_name -> hawser.placementpb.RecordLeases
-	113, // 215: hawser.placementpb.MetaCommand.checkpoint_leases:type_name -> hawser.placementpb.CheckpointLeases
-	72,  // 216: hawser.placementpb.MetaCommand.register_node:type_name -> hawser.placementpb.Node
-	73,  // 217: hawser.placementpb.MetaCommand.change_members:type_name -> hawser.placementpb.NodeList
-	83,  // 218: hawser.placementpb.MetaCommand.change_replicas:type_name -> hawser.placementpb.ChangeReplicas
-	148, // 219: hawser.placementpb.MetaCommand.merge:type_name -> hawser.placementpb.Merge
-	165, // 220: hawser.placementpb.MetaCommand.pin_boundary:type_name -> hawser.placementpb.PinBoundary
-	161, // 221: hawser.placementpb.MetaCommand.recovery:type_name -> hawser.placementpb.Recovery
-	166, // 222: hawser.placementpb.MetaCommand.fast_ranges:type_name -> hawser.placementpb.FastRanges
-	133, // 223: hawser.placementpb.MetaCommand.timeline:type_name -> hawser.placementpb.Timeline
-	167, // 224: hawser.placementpb.MetaCommand.times:type_name -> hawser.placementpb.RevisionTimes
-	142, // 225: hawser.placementpb.MetaCommand.backup:type_name -> hawser.placementpb.BackupState
-	143, // 226: hawser.placementpb.MetaCommand.holds:type_name -> hawser.placementpb.Holds
-	168, // 227: hawser.placementpb.MetaCommand.policy:type_name -> hawser.placementpb.PolicyChange
-	100, // 228: hawser.placementpb.MetaCommand.follow:type_name -> hawser.placementpb.FollowCommand
-	149, // 229: hawser.placementpb.MetaCommand.raise_floors:type_name -> hawser.placementpb.RaiseFloors
-	139, // 230: hawser.placementpb.Bootstrap.ranges:type_name -> hawser.rangepb.RangeDescriptor
-	72,  // 231: hawser.placementpb.Bootstrap.nodes:type_name -> hawser.placementpb.Node
-	28,  // 232: hawser.placementpb.Transaction.owner:type_name -> hawser.placementpb.TxnID
-	26,  // 233: hawser.placementpb.Transaction.participants:type_name -> hawser.placementpb.Participant
-	139, // 234: hawser.placementpb.Split.left:type_name -> hawser.rangepb.RangeDescriptor
-	139, // 235: hawser.placementpb.Split.right:type_name -> hawser.rangepb.RangeDescriptor
-	109, // 236: hawser.placementpb.Reported.more:type_name -> hawser.placementpb.Reported
-	115, // 237: hawser.placementpb.GrantLeases.leases:type_name -> hawser.placementpb.MetaLease
-	116, // 238: hawser.placementpb.RecordLeases.pairs:type_name -> hawser.placementpb.MetaLeasePair
-	114, // 239: hawser.placementpb.CheckpointLeases.leases:type_name -> hawser.placementpb.LeaseCheckpoint
-	139, // 240: hawser.placementpb.MetaRange.desc:type_name -> hawser.rangepb.RangeDescriptor
-	80,  // 241: hawser.placementpb.MetaRange.intent:type_name -> hawser.placementpb.ReplicaIntent
-	122, // 242: hawser.placementpb.Founding.members:type_name -> hawser.placementpb.FoundingMember
-	73,  // 243: hawser.placementpb.Founding.joined:type_name -> hawser.placementpb.NodeList
-	121, // 244: hawser.placementpb.Founding.agreement:type_name -> hawser.placementpb.FoundingAgreement
-	245, // [245:245] is the sub-list for method output_type
-	245, // [245:245] is the sub-list for method input_type
-	245, // [245:245] is the sub-list for extension type_name
-	245, // [245:245] is the sub-list for extension extendee
-	0,   // [0:245] is the sub-list for field type_name
+	72,  // 159: hawser.placementpb.Configuration.members:type_name -> hawser.placementpb.Node
+	0,   // 160: hawser.placementpb.PlacementResult.reason:type_name -> hawser.placementpb.RefusalReason
+	155, // 161: hawser.placementpb.PlacementResult.outcome:type_name -> hawser.placementpb.PlacementOutcome
+	156, // 162: hawser.placementpb.PlacementResult.job:type_name -> hawser.placementpb.PlacementJob
+	156, // 163: hawser.placementpb.PlacementResult.plan:type_name -> hawser.placementpb.PlacementJob
+	157, // 164: hawser.placementpb.PlacementResult.status:type_name -> hawser.placementpb.PlacementStatus
+	158, // 165: hawser.placementpb.PlacementResult.preview:type_name -> hawser.placementpb.Preview
+	159, // 166: hawser.placementpb.PlacementResult.risks:type_name -> hawser.placementpb.Risk
+	160, // 167: hawser.placementpb.PlacementResult.ledgers:type_name -> hawser.placementpb.Ledgers
+	161, // 168: hawser.placementpb.PlacementResult.recovery:type_name -> hawser.placementpb.Recovery
+	6,   // 169: hawser.placementpb.MemberRequest.action:type_name -> hawser.placementpb.MemberRequest.Action
+	0,   // 170: hawser.placementpb.MemberResult.reason:type_name -> hawser.placementpb.RefusalReason
+	73,  // 171: hawser.placementpb.MemberResult.nodes:type_name -> hawser.placementpb.NodeList
+	79,  // 172: hawser.placementpb.MemberResult.jobs:type_name -> hawser.placementpb.Job
+	7,   // 173: hawser.placementpb.Job.kind:type_name -> hawser.placementpb.Job.Kind
+	162, // 174: hawser.placementpb.ReplicaIntent.change:type_name -> hawser.rangepb.ReplicaChange
+	80,  // 175: hawser.placementpb.ReplicaPoll.intent:type_name -> hawser.placementpb.ReplicaIntent
+	139, // 176: hawser.placementpb.ReplicaReport.desc:type_name -> hawser.rangepb.RangeDescriptor
+	163, // 177: hawser.placementpb.ReplicaReport.progress:type_name -> hawser.rangepb.ReplicaProgress
+	139, // 178: hawser.placementpb.ChangeReplicas.ended:type_name -> hawser.rangepb.RangeDescriptor
+	80,  // 179: hawser.placementpb.ChangeReplicas.begun:type_name -> hawser.placementpb.ReplicaIntent
+	72,  // 180: hawser.placementpb.NodeRegister.node:type_name -> hawser.placementpb.Node
+	0,   // 181: hawser.placementpb.NodeResult.reason:type_name -> hawser.placementpb.RefusalReason
+	73,  // 182: hawser.placementpb.NodeResult.nodes:type_name -> hawser.placementpb.NodeList
+	28,  // 183: hawser.placementpb.LeaseClose.owner:type_name -> hawser.placementpb.TxnID
+	28,  // 184: hawser.placementpb.LeaseOpen.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 185: hawser.placementpb.LeaseAnswer.reason:type_name -> hawser.placementpb.RefusalReason
+	93,  // 186: hawser.placementpb.LeaseAnswer.spans:type_name -> hawser.placementpb.LeaseSpan
+	0,   // 187: hawser.placementpb.LeaseListed.reason:type_name -> hawser.placementpb.RefusalReason
+	164, // 188: hawser.placementpb.FollowRequest.change:type_name -> hawser.placementpb.FollowChange
+	97,  // 189: hawser.placementpb.FollowRequest.ingest:type_name -> hawser.placementpb.Ingest
+	26,  // 190: hawser.placementpb.Ingest.participants:type_name -> hawser.placementpb.Participant
+	115, // 191: hawser.placementpb.Ingest.leases:type_name -> hawser.placementpb.MetaLease
+	61,  // 192: hawser.placementpb.Ingest.auth:type_name -> hawser.placementpb.AuthSnapshot
+	145, // 193: hawser.placementpb.Ingest.floors:type_name -> hawser.placementpb.Floor
+	98,  // 194: hawser.placementpb.Ingest.lease_uses:type_name -> hawser.placementpb.LeaseUse
+	0,   // 195: hawser.placementpb.FollowResult.reason:type_name -> hawser.placementpb.RefusalReason
+	146, // 196: hawser.placementpb.FollowResult.state:type_name -> hawser.placementpb.FollowState
+	146, // 197: hawser.placementpb.FollowCommand.state:type_name -> hawser.placementpb.FollowState
+	107, // 198: hawser.placementpb.FollowCommand.transaction:type_name -> hawser.placementpb.Transaction
+	115, // 199: hawser.placementpb.FollowCommand.leases:type_name -> hawser.placementpb.MetaLease
+	61,  // 200: hawser.placementpb.FollowCommand.auth:type_name -> hawser.placementpb.AuthSnapshot
+	145, // 201: hawser.placementpb.FollowCommand.former_floors:type_name -> hawser.placementpb.Floor
+	102, // 202: hawser.placementpb.MetaCommand.bootstrap:type_name -> hawser.placementpb.Bootstrap
+	103, // 203: hawser.placementpb.MetaCommand.raise_bound:type_name -> hawser.placementpb.RaiseBound
+	104, // 204: hawser.placementpb.MetaCommand.hand_over:type_name -> hawser.placementpb.HandOver
+	105, // 205: hawser.placementpb.MetaCommand.activate:type_name -> hawser.placementpb.Activate
+	106, // 206: hawser.placementpb.MetaCommand.deactivate:type_name -> hawser.placementpb.DeactivateRange
+	107, // 207: hawser.placementpb.MetaCommand.transaction:type_name -> hawser.placementpb.Transaction
+	108, // 208: hawser.placementpb.MetaCommand.split:type_name -> hawser.placementpb.Split
+	109, // 209: hawser.placementpb.MetaCommand.reported:type_name -> hawser.placementpb.Reported
+	110, // 210: hawser.placementpb.MetaCommand.compact:type_name -> hawser.placementpb.Compact
+	48,  // 211: hawser.placementpb.MetaCommand.auth:type_name -> hawser.placementpb.AuthChange
+	140, // 212: hawser.placementpb.MetaCommand.cluster_version:type_name -> hawser.placementpb.ClusterVersion
+	71,  // 213: hawser.placementpb.MetaCommand.alarm:type_name -> hawser.placementpb.AlarmChange
+	111, // 214: hawser.placementpb.MetaCommand.grant_leases:type_name -> hawser.placementpb.GrantLeases
+	112, // 215: hawser.placementpb.MetaCommand.record_leases:type_name -> hawser.placementpb.RecordLeases
+	113, // 216: hawser.placementpb.MetaCommand.checkpoint_leases:type_name -> hawser.placementpb.CheckpointLeases
+	72,  // 217: hawser.placementpb.MetaCommand.register_node:type_name -> hawser.placementpb.Node
+	73,  // 218: hawser.placementpb.MetaCommand.change_members:type_name -> hawser.placementpb.NodeList
+	83,  // 219: hawser.placementpb.MetaCommand.change_replicas:type_name -> hawser.placementpb.ChangeReplicas
+	148, // 220: hawser.placementpb.MetaCommand.merge:type_name -> hawser.placementpb.Merge
+	165, // 221: hawser.placementpb.MetaCommand.pin_boundary:type_name -> hawser.placementpb.PinBoundary
+	161, // 222: hawser.placementpb.MetaCommand.recovery:type_name -> hawser.placementpb.Recovery
+	166, // 223: hawser.placementpb.MetaCommand.fast_ranges:type_name -> hawser.placementpb.FastRanges
+	133, // 224: hawser.placementpb.MetaCommand.timeline:type_name -> hawser.placementpb.Timeline
+	167, // 225: hawser.placementpb.MetaCommand.times:type_name -> hawser.placementpb.RevisionTimes
+	142, // 226: hawser.placementpb.MetaCommand.backup:type_name -> hawser.placementpb.BackupState
+	143, // 227: hawser.placementpb.MetaCommand.holds:type_name -> hawser.placementpb.Holds
+	168, // 228: hawser.placementpb.MetaCommand.policy:type_name -> hawser.placementpb.PolicyChange
+	100, // 229: hawser.placementpb.MetaCommand.follow:type_name -> hawser.placementpb.FollowCommand
+	149, // 230: hawser.placementpb.MetaCommand.raise_floors:type_name -> hawser.placementpb.RaiseFloors
+	139, // 231: hawser.placementpb.Bootstrap.ranges:type_name -> hawser.rangepb.RangeDescriptor
+	72,  // 232: hawser.placementpb.Bootstrap.nodes:type_name -> hawser.placementpb.Node
+	28,  // 233: hawser.placementpb.Transaction.owner:type_name -> hawser.placementpb.TxnID
+	26,  // 234: hawser.placementpb.Transaction.participants:type_name -> hawser.placementpb.Participant
+	139, // 235: hawser.placementpb.Split.left:type_name -> hawser.rangepb.RangeDescriptor
+	139, // 236: hawser.placementpb.Split.right:type_name -> hawser.rangepb.RangeDescriptor
+	109, // 237: hawser.placementpb.Reported.more:type_name -> hawser.placementpb.Reported
+	115, // 238: hawser.placementpb.GrantLeases.leases:type_name -> hawser.placementpb.MetaLease
+	116, // 239: hawser.placementpb.RecordLeases.pairs:type_name -> hawser.placementpb.MetaLeasePair
+	114, // 240: hawser.placementpb.CheckpointLeases.leases:type_name -> hawser.placementpb.LeaseCheckpoint
+	139, // 241: hawser.placementpb.MetaRange.desc:type_name -> hawser.rangepb.RangeDescriptor
+	80,  // 242: hawser.placementpb.MetaRange.intent:type_name -> hawser.placementpb.ReplicaIntent
+	122, // 243: hawser.placementpb.Founding.members:type_name -> hawser.placementpb.FoundingMember
+	73,  // 244: hawser.placementpb.Founding.joined:type_name -> hawser.placementpb.NodeList
+	121, // 245: hawser.placementpb.Founding.agreement:type_name -> hawser.placementpb.FoundingAgreement
+	153, // 246: hawser.placementpb.FoundingMember.labels:type_name -> hawser.placementpb.Label
+	247, // [247:247] is the sub-list for method output_type
+	247, // [247:247] is the sub-list for method input_type
+	247, // [247:247] is the sub-list for extension type_name
+	247, // [247:247] is the sub-list for extension extendee
+	0,   // [0:247] is the sub-list for field type_name
 }
 
 func init() { file_proto_placementpb_placement_proto_init() }

@@ -51,6 +51,9 @@ func (r *Rule) Admits(n *Node) bool {
 // Prefers reports whether a member should lead the rule's ranges. Another leads only while none of those can.
 func (r *Rule) Prefers(n *Node) bool { return r.Admits(n) && n.matches(r.GetLeader()) }
 
+// LimitsMembers reports whether the rule may not admit some member.
+func (r *Rule) LimitsMembers() bool { return len(r.GetRequire())+len(r.GetForbid()) > 0 }
+
 // HasLabels reports whether the rule names any label.
 func (r *Rule) HasLabels() bool {
 	return len(r.GetRequire())+len(r.GetForbid())+len(r.GetLeader()) > 0

@@ -66,6 +66,30 @@ func (s *Stopped) open() (err error) {
 // Dir returns the data directory.
 func (s *Stopped) Dir() string { return s.dir.path }
 
+// Files returns the size of each file that OpenStopped may read, by its path in the data directory.
+func (s *Stopped) Files() (map[string]int64, error) {
+	fs := s.dir.fs
+	names, err := fs.List(s.dir.enginePath())
+	if err != nil {
+		return nil, err
+	}
+	paths := []string{identityFile}
+	for _, name := range names {
+		paths = append(paths, fs.PathJoin(engineDir, name))
+	}
+	sizes := make(map[string]int64, len(paths))
+	for _, path := range paths {
+		info, err := fs.Stat(fs.PathJoin(s.dir.path, path))
+		if err != nil {
+			return nil, err
+		}
+		if !info.IsDir() {
+			sizes[path] = info.Size()
+		}
+	}
+	return sizes, nil
+}
+
 // Close closes the engine and unlocks the directory.
 func (s *Stopped) Close() error { return errors.Join(s.closeDB(), s.dir.close()) }
 

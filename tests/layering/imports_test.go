@@ -87,6 +87,7 @@ proxy/...             proxy/... !proxy !proxy/standby !proxy/tenant !proxy/forwa
 backup/archive        !net !raft !grpc !pebble
 backup/etcdfile       !time !net !raft !grpc !pebble
 backup/s3             backup/archive !raft !grpc !pebble
+backup/remotedir      backup/datadir range/engine !raft !grpc
 backup/online         backup/... placement/auth !net !raft !pebble
 backup/past           backup/... !net !os !raft !pebble
 backup/...            backup/... placement/... range/... !backup/s3 !net !raft

@@ -252,10 +252,10 @@ func (n *simNode) copyDisk(to vfs.FS, dir string) (err error) {
 // consents to a risk only when asked.
 func (r *recovered) build(fs vfs.FS, dirs []string) error {
 	ctx := context.Background()
-	plan, err := datadir.PlanRecoveryOn(ctx, fs, dirs, recovery.Options{})
+	plan, err := datadir.PlanRecovery(ctx, datadir.LocalOn(fs, dirs...), recovery.Options{})
 	for consent := new(risk.Consent); err == nil && r.answer(plan.Plan, consent); {
 		if err = plan.Close(); err == nil {
-			plan, err = datadir.PlanRecoveryOn(ctx, fs, dirs, recovery.Options{Consent: *consent})
+			plan, err = datadir.PlanRecovery(ctx, datadir.LocalOn(fs, dirs...), recovery.Options{Consent: *consent})
 		}
 	}
 	if err != nil {

@@ -29,7 +29,7 @@ func copyDisks(t *testing.T, fs vfs.FS, suffix string, nodes ...*simNode) (dirs 
 
 // planFrom returns a closed plan, and its refusal.
 func planFrom(t *testing.T, fs vfs.FS, consent risk.Consent, dirs ...string) (*recovery.Plan, error) {
-	plan, err := datadir.PlanRecoveryOn(t.Context(), fs, dirs, recovery.Options{Consent: consent})
+	plan, err := datadir.PlanRecovery(t.Context(), datadir.LocalOn(fs, dirs...), recovery.Options{Consent: consent})
 	must(t, err)
 	defer func() { must(t, plan.Close()) }()
 	return plan.Plan, plan.Check()

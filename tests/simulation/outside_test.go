@@ -133,7 +133,7 @@ func TestRecoveryFromAFormerMetaVoterNeedsConsent(t *testing.T) {
 	must(t, w.nodes[5].copyDisk(fs, "voter"))
 	check := func(consent risk.Consent, dirs ...string) error {
 		consent.AllowEmptySpans = true
-		plan, err := datadir.PlanRecoveryOn(context.Background(), fs, dirs, recovery.Options{Consent: consent})
+		plan, err := datadir.PlanRecovery(context.Background(), datadir.LocalOn(fs, dirs...), recovery.Options{Consent: consent})
 		must(t, err)
 		defer func() { must(t, plan.Close()) }()
 		return plan.Check()
@@ -157,7 +157,7 @@ func TestRecoveryFromAFormerMetaVoterSeesALaterLoad(t *testing.T) {
 	must(t, meta.WriteRecord(former.core.DB, record))
 	fs := vfs.NewMem()
 	must(t, former.copyDisk(fs, "former"))
-	_, err = datadir.PlanRecoveryOn(context.Background(), fs, []string{"former"}, recovery.Options{})
+	_, err = datadir.PlanRecovery(context.Background(), datadir.LocalOn(fs, "former"), recovery.Options{})
 	if !errors.Is(err, recovery.ErrNotLoaded) {
 		t.Errorf("a recovery in the middle of a load: %v", err)
 	}

@@ -101,7 +101,7 @@ func wantExposed(t *testing.T, want []string, survivors ...*testcluster.Node) {
 	for _, n := range survivors {
 		dirs = append(dirs, n.Dir())
 	}
-	plan := must(datadir.PlanRecovery(t.Context(), dirs, recovery.Options{}))(t)
+	plan := must(datadir.PlanRecovery(t.Context(), datadir.Local(dirs...), recovery.Options{}))(t)
 	defer plan.Close()
 	if _, err := plan.State(t.Context()); !slices.Equal(plan.ExposedUsers, want) || risk.Needs(err, risk.AllowExposedKeys) != (want != nil) {
 		t.Errorf("the recovery exposes keys to %q, want %q: %v", plan.ExposedUsers, want, err)

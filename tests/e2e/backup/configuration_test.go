@@ -52,7 +52,7 @@ func TestConfigurationSurvivesRestoreRecoveryAndForce(t *testing.T) {
 	restored.Each(func(n *testcluster.Node) { n.Kill() })
 
 	survivor, recovered := restored.Nodes[0], newHawser(t, 1, 0)
-	plan := must(datadir.PlanRecovery(ctx, []string{survivor.Dir()}, recovery.Options{}))(t)
+	plan := must(datadir.PlanRecovery(ctx, datadir.Local(survivor.Dir()), recovery.Options{}))(t)
 	cfg := recovered.restoreConfig(0)
 	must(plan.Apply(ctx, must(cfg.Target())(t)))(t)
 	check(t, plan.Close())

@@ -175,7 +175,7 @@ func (l *partialLoss) wantAllKept() {
 		n.Close()
 		dirs = append(dirs, n.Dir())
 	}
-	plan := must(datadir.PlanRecovery(l.t.Context(), dirs, recovery.Options{Consent: risk.Consent{AllowLostWrites: l.unproven > 0}}))(l.t)
+	plan := must(datadir.PlanRecovery(l.t.Context(), datadir.Local(dirs...), recovery.Options{Consent: risk.Consent{AllowLostWrites: l.unproven > 0}}))(l.t)
 	defer plan.Close()
 	if err := plan.Check(); err != nil || plan.Keys != l.keys || plan.Proven < l.revision || plan.Dropped < l.unproven {
 		l.t.Errorf("the recovery keeps %d of %d keys, and proves revision %d of %d: %v", plan.Keys, l.keys, plan.Proven, l.revision, err)

@@ -274,7 +274,7 @@ func TestRecoveryOfAFollower(t *testing.T) {
 	advance(t, source, 1)
 	f.load(source, false)
 	f.Kill()
-	if _, err := datadir.PlanRecovery(t.Context(), []string{f.Dir()}, recovery.Options{Consent: risk.Consent{KeepNewest: true}}); !errors.Is(err, recovery.ErrNotLoaded) {
+	if _, err := datadir.PlanRecovery(t.Context(), datadir.Local(f.Dir()), recovery.Options{Consent: risk.Consent{KeepNewest: true}}); !errors.Is(err, recovery.ErrNotLoaded) {
 		t.Fatalf("in the middle of a load: %v", err)
 	}
 	f.Restart()
@@ -284,7 +284,7 @@ func TestRecoveryOfAFollower(t *testing.T) {
 	if _, refusal := recoverText(t, 11, "apply", f.Dir(), "--data-dir", t.TempDir()); !strings.Contains(refusal, "--allow-second-primary") {
 		t.Errorf("without consent: %s", refusal)
 	}
-	r := must(datadir.PlanRecovery(t.Context(), []string{f.Dir()}, recovery.Options{Consent: risk.Consent{AllowSecondPrimary: true}}))(t)
+	r := must(datadir.PlanRecovery(t.Context(), datadir.Local(f.Dir()), recovery.Options{Consent: risk.Consent{AllowSecondPrimary: true}}))(t)
 	defer r.Close()
 	if r.Proven != revision || r.Dropped != 0 || !strings.Contains(fmt.Sprint(r.Risks()), "is a follower") {
 		t.Errorf("proven up to %d of %d, %d dropped, risks %q", r.Proven, revision, r.Dropped, r.Risks())

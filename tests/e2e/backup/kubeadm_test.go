@@ -83,7 +83,7 @@ func TestRollbackOfKubeadmLosesNothing(t *testing.T) {
 			}
 
 			// kubeadm's error names the copy, so an operator may use it. A torn one must be rejected.
-			plan, err := datadir.PlanRecovery(t.Context(), []string{filepath.Join(data, filepath.Base(backup), m.Name)}, recovery.Options{})
+			plan, err := datadir.PlanRecovery(t.Context(), datadir.Local(filepath.Join(data, filepath.Base(backup), m.Name)), recovery.Options{})
 			if err != nil {
 				t.Log("the copy is rejected:", err)
 				return

@@ -64,7 +64,7 @@ func recoverAlone(t *testing.T, stopped *hawser) *testcluster.Node {
 	for _, n := range stopped.Nodes {
 		dirs = append(dirs, n.Dir())
 	}
-	recovered, plan := newHawser(t, 1, 0), must(datadir.PlanRecovery(t.Context(), dirs, recovery.Options{}))(t)
+	recovered, plan := newHawser(t, 1, 0), must(datadir.PlanRecovery(t.Context(), datadir.Local(dirs...), recovery.Options{}))(t)
 	cfg := recovered.restoreConfig(0)
 	must(plan.Apply(t.Context(), must(cfg.Target())(t)))(t)
 	check(t, plan.Close())

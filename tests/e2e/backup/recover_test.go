@@ -235,7 +235,7 @@ func TestRecoverCommands(t *testing.T) {
 	if plan := recoverJSON(t, 0, "plan", partial[0], "--allow-empty-spans"); !plan.Ready || plan.Keys != 1 || len(plan.Spans) != 2 || !plan.Spans[1].Lost {
 		t.Errorf("lost spans with consent: %+v", plan)
 	}
-	r := must(datadir.PlanRecovery(t.Context(), full[:1], recovery.Options{Consent: risk.Consent{AllowLostWrites: true}}))(t)
+	r := must(datadir.PlanRecovery(t.Context(), datadir.Local(full[:1]...), recovery.Options{Consent: risk.Consent{AllowLostWrites: true}}))(t)
 	cfg, checks := node.RestoreConfig{}, 0
 	cfg.DataDir, cfg.BumpRevision = target, 1
 	filling := must(cfg.Target())(t)

@@ -378,7 +378,7 @@ func TestWhatHawserAcceptsSurvivesEveryRoute(t *testing.T) {
 		}
 
 		// A recovery keeps no history.
-		h, plan := newHawser(t, 1, 0), must(datadir.PlanRecovery(t.Context(), []string{n.Dir()}, recovery.Options{}))(t)
+		h, plan := newHawser(t, 1, 0), must(datadir.PlanRecovery(t.Context(), datadir.Local(n.Dir()), recovery.Options{}))(t)
 		defer plan.Close()
 		must(plan.Apply(t.Context(), must(h.restoreConfig(0).Target())(t)))(t)
 		c.compacted, c.want.history = -1, nil

@@ -71,7 +71,7 @@ func TestWideLeasesReturnAfterEveryRestore(t *testing.T) {
 	}
 	w.Close()
 	wantLeases(t, "a recovery", restored(func(h *hawser) {
-		plan, cfg := must(datadir.PlanRecovery(ctx, []string{w.Dir()}, recovery.Options{}))(t), h.restoreConfig(0)
+		plan, cfg := must(datadir.PlanRecovery(ctx, datadir.Local(w.Dir()), recovery.Options{}))(t), h.restoreConfig(0)
 		must(plan.Apply(ctx, must(cfg.Target())(t)))(t)
 		check(t, plan.Close())
 	}), want)

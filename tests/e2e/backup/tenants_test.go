@@ -123,7 +123,7 @@ func TestTenantsSurviveRestoresAndRecovery(t *testing.T) {
 	bumped.restore(snapshot, 1000)
 	wantKept("a bumped restore", bumped, 2)
 	w.Close()
-	plan := must(datadir.PlanRecovery(ctx, []string{w.Dir()}, recovery.Options{}))(t)
+	plan := must(datadir.PlanRecovery(ctx, datadir.Local(w.Dir()), recovery.Options{}))(t)
 	cfg := recovered.restoreConfig(0)
 	must(plan.Apply(ctx, must(cfg.Target())(t)))(t)
 	check(t, plan.Close())
