@@ -2,7 +2,8 @@ package mvcc
 
 import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 // Class is all that the limits on load know about a request. The server that receives the request classifies it, and
@@ -76,7 +77,7 @@ func (r *Request) classOfContent() Class {
 		c.Bytes = int64(len(r.Range.Key) + len(r.Range.RangeEnd))
 		c.Cost += intervalCost(r.Range.RangeEnd)
 	case r.Txn != nil:
-		c.Bytes = int64(proto.Size(r.Txn))
+		c.Bytes = int64(wire.Size(r.Txn))
 		c.Cost += txnCost(r.Txn)
 	}
 	if !r.IsReadOnly() {

@@ -10,9 +10,33 @@ import (
 
 // hasDuplicate applies the duplicate rule (etcd/T3) to a branch and the transactions nested in it.
 func hasDuplicate(ops []*pb.RequestOp) bool {
+	if _, ok := putsAscend(nil, ops); ok {
+		return false
+	}
 	w := written{puts: make(map[string]struct{}, len(ops))}
 	w.count(ops)
 	return !w.add(ops)
+}
+
+// putsAscend reports whether operations delete nothing and, with the nested ones, put keys that ascend from above last.
+// It returns the last of them.
+func putsAscend(last []byte, ops []*pb.RequestOp) (_ []byte, ok bool) {
+	for _, op := range ops {
+		switch o := op.GetRequest().(type) {
+		case *pb.RequestOp_RequestPut:
+			ok, last = bytes.Compare(last, o.RequestPut.GetKey()) < 0, o.RequestPut.GetKey()
+		case *pb.RequestOp_RequestTxn:
+			if last, ok = putsAscend(last, o.RequestTxn.GetSuccess()); ok {
+				last, ok = putsAscend(last, o.RequestTxn.GetFailure())
+			}
+		default:
+			ok = op.GetRequestDeleteRange() == nil
+		}
+		if !ok {
+			return nil, false
+		}
+	}
+	return last, true
 }
 
 // written holds the writes that the next put of a request must not collide with.

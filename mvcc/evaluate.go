@@ -10,6 +10,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/invariants"
 	"github.com/hawser-kv/hawser/proto/importmark"
 )
 
@@ -264,6 +265,7 @@ type evaluator struct {
 
 	own       *overlayView // the effects so far over base; nil until needed
 	ownSynced int          // effects that own has
+	ascending int          // first effects that are known to be on single keys that ascend
 
 	revisions importmark.Revisions
 	imported  []importmark.Numbers // for the next puts of an import (R18)
@@ -273,6 +275,7 @@ type evaluator struct {
 
 	lastKey  []byte // last key read by baseHead, nil if none
 	lastHead Head
+	vacant   vacancy // by the last compare that has shown one
 }
 
 // view returns the state with the request's own effects so far.
@@ -298,6 +301,9 @@ const maxSearchedEffects = 128
 // viewOf is view for one key. It builds no overlay while the request has not touched that key.
 func (e *evaluator) viewOf(key []byte) View {
 	effs := e.result.Effects
+	if e.own == nil && e.followsAll(key) {
+		return e.base
+	}
 	if e.own != nil || len(effs) > maxSearchedEffects {
 		return e.view()
 	}
@@ -307,6 +313,16 @@ func (e *evaluator) viewOf(key []byte) View {
 		}
 	}
 	return e.base
+}
+
+// followsAll reports whether the effects so far ascend and a key lies above them, as in a bulk load.
+func (e *evaluator) followsAll(key []byte) bool {
+	effs := e.result.Effects
+	if !ascendingKeys(effs[max(e.ascending-1, 0):min(e.ascending+1, len(effs))]) {
+		return false
+	}
+	e.ascending = min(e.ascending+1, len(effs))
+	return e.ascending == len(effs) && (len(effs) == 0 || bytes.Compare(effs[len(effs)-1].Key, key) < 0)
 }
 
 // note files the header of an operation for Finish: after the first effect it
@@ -404,8 +420,14 @@ func (e *evaluator) deleteRow(kv *mvccpb.KeyValue, d *pb.DeleteRangeRequest, res
 
 // baseHead reads the head of a key in the state before. The key that a
 // transaction compares is most often the one that it writes: the last head
-// read is remembered.
+// read is remembered, and a key in a vacant interval is not read at all.
 func (e *evaluator) baseHead(key []byte) (Head, error) {
+	if e.vacant.contains(key) {
+		if invariants.Enabled {
+			verifyVacancy(e.base, key)
+		}
+		return Head{}, nil
+	}
 	if e.lastKey != nil && bytes.Equal(e.lastKey, key) {
 		return e.lastHead, nil
 	}

@@ -31,6 +31,9 @@ func evaluateTxn(v View, r *Request, env Env) (*Result, error) {
 	if _, err := e.checkPath(txn, path); err != nil {
 		return nil, err
 	}
+	if ops := branch(txn, path[0]); len(ops) > 2 && len(ops[0].GetRequestTxn().GetSuccess()) > 2 { // likely groups of puts
+		e.expectEffects(len(ops) * len(ops[0].GetRequestTxn().Success))
+	}
 	resp, _, err := e.execute(txn, path)
 	if err != nil {
 		return nil, err
@@ -52,6 +55,7 @@ func (e *evaluator) compareAll(path []bool, txn *pb.TxnRequest) ([]bool, error) 
 		if !holds {
 			break
 		}
+		e.vacant.assume(c)
 	}
 	path = append(path, holds)
 	for _, op := range branch(txn, holds) {
@@ -134,8 +138,7 @@ func (e *evaluator) execute(txn *pb.TxnRequest, path []bool) (resp *pb.TxnRespon
 		resp.Responses = make([]*pb.ResponseOp, len(ops))
 	}
 	if len(ops) > 2 && ops[0].GetRequestPut() != nil { // the others are likely puts too
-		e.result.Effects = slices.Grow(e.result.Effects, len(ops))
-		e.result.after = slices.Grow(e.result.after, len(ops))
+		e.expectEffects(len(ops))
 	}
 	path = path[1:]
 	for i, op := range ops {
@@ -161,6 +164,13 @@ func (e *evaluator) execute(txn *pb.TxnRequest, path []bool) (resp *pb.TxnRespon
 		}
 	}
 	return resp, path, nil
+}
+
+// expectEffects makes room for more effects and their headers. It is a guess, so it is bounded.
+func (e *evaluator) expectEffects(n int) {
+	const most = 4096
+	e.result.Effects = slices.Grow(e.result.Effects, min(n, most))
+	e.result.after = slices.Grow(e.result.after, min(n, most))
 }
 
 // putOpResult and rangeOpResult are what an operation answers with, made at once.

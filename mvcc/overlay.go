@@ -22,7 +22,7 @@ const overlayDegree = 16
 type Overlay struct {
 	items *btree.BTreeG[overlayItem]
 	// sorted has a few writes of many ascending keys, as in a bulk load. A lookup searches them in
-	// place, and they enter items only if something else is read.
+	// place, and they enter items only if an interval among their keys is read.
 	sorted []overlayWrite
 	spans  []overlaySpan  // deletions of spans, in the order of revisions
 	queue  []overlayWrite // in the order of revisions
@@ -109,12 +109,16 @@ func (w overlayWrite) find(key []byte) *Effect {
 	return nil
 }
 
-// allItems moves the sorted writes into the tree, and returns it.
-func (o *Overlay) allItems() *btree.BTreeG[overlayItem] {
-	for _, w := range o.sorted {
-		o.insert(w.rev, w.effs)
-	}
-	o.sorted = nil
+// itemsFor returns the tree, into which it moves the sorted writes that may have keys of [start, end). An empty end is
+// the end of the keyspace.
+func (o *Overlay) itemsFor(start, end []byte) *btree.BTreeG[overlayItem] {
+	o.sorted = slices.DeleteFunc(o.sorted, func(w overlayWrite) bool {
+		overlaps := bytes.Compare(start, w.effs[len(w.effs)-1].Key) <= 0 && (len(end) == 0 || bytes.Compare(w.effs[0].Key, end) < 0)
+		if overlaps {
+			o.insert(w.rev, w.effs)
+		}
+		return overlaps
+	})
 	return o.items
 }
 
@@ -161,7 +165,7 @@ func (o *Overlay) Len() int { return len(o.queue) }
 // keyspace.
 func (o *Overlay) Touches(start, end []byte) (touches bool) {
 	before := func(key, end []byte) bool { return len(end) == 0 || bytes.Compare(key, end) < 0 }
-	o.allItems().AscendGreaterOrEqual(overlayItem{key: start, rev: math.MaxInt64, sub: math.MaxUint32}, func(it overlayItem) bool {
+	o.itemsFor(start, end).AscendGreaterOrEqual(overlayItem{key: start, rev: math.MaxInt64, sub: math.MaxUint32}, func(it overlayItem) bool {
 		touches = before(it.key, end)
 		return false
 	})
@@ -319,7 +323,7 @@ func (v *overlayView) Scan(start, end []byte, opt ScanOptions, fn func(*mvccpb.K
 	if emptyInterval(start, end) {
 		return nil
 	}
-	if v.o.allItems().Len() == 0 && len(v.o.spans) == 0 {
+	if v.o.itemsFor(start, end).Len() == 0 && len(v.o.spans) == 0 {
 		return v.base.Scan(start, end, opt, fn)
 	}
 	if opt.Select != nil && v.o.Touches(start, end) {
@@ -424,7 +428,7 @@ func (v *overlayView) countUpTo(base View, start, end []byte, upTo int64) (int64
 		}
 		n -= ended
 	}
-	v.o.allItems().AscendGreaterOrEqual(overlayItem{key: start, rev: math.MaxInt64, sub: math.MaxUint32}, func(it overlayItem) bool {
+	v.o.itemsFor(start, end).AscendGreaterOrEqual(overlayItem{key: start, rev: math.MaxInt64, sub: math.MaxUint32}, func(it overlayItem) bool {
 		switch {
 		case end != nil && bytes.Compare(it.key, end) >= 0:
 			return false

@@ -13,8 +13,9 @@ type ColdRead struct {
 	need detail
 }
 
-// maxColdReads bounds the work that is done ahead for one request.
-const maxColdReads = 128
+// maxColdReads bounds the work that is done ahead for one request. It is what nested transactions of two levels can put
+// under the default limit.
+const maxColdReads = 4096
 
 // ColdReads returns the single keys that a write reads if its compares hold, and that are not in
 // memory. It does not touch the engine.
@@ -32,8 +33,9 @@ func (s *Store) ColdReads(r *Request) []ColdRead {
 }
 
 type coldReads struct {
-	s     *Store
-	reads []ColdRead
+	s      *Store
+	reads  []ColdRead
+	vacant vacancy
 }
 
 func (c *coldReads) put(p *pb.PutRequest) {
@@ -43,6 +45,7 @@ func (c *coldReads) put(p *pb.PutRequest) {
 func (c *coldReads) txn(t *pb.TxnRequest) {
 	for _, compare := range t.GetCompare() {
 		c.add(compare.GetKey(), compare.GetRangeEnd(), compare.GetTarget() == pb.Compare_VALUE)
+		c.vacant.assume(compare)
 	}
 	for _, op := range t.GetSuccess() {
 		switch o := op.GetRequest().(type) {
@@ -63,7 +66,7 @@ func (c *coldReads) add(key, rangeEnd []byte, value bool) {
 	if value {
 		need = withValue
 	}
-	if len(rangeEnd) > 0 || len(c.reads) == maxColdReads || c.s.recent.has(key, need) {
+	if len(rangeEnd) > 0 || len(c.reads) == maxColdReads || !value && c.vacant.contains(key) || c.s.recent.has(key, need) {
 		return
 	}
 	if n := len(c.reads); n > 0 && bytes.Equal(c.reads[n-1].Key, key) {
@@ -76,23 +79,20 @@ func (c *coldReads) add(key, rangeEnd []byte, value bool) {
 // Prefetch brings keys, or their absence, into memory. All their versions at or below resolved must be applied and
 // committed. It reports no error: the evaluation meets it again.
 func (s *Store) Prefetch(reads []ColdRead, resolved int64) {
-	cleared := s.recent.cleared.Load()
-	if len(reads) >= minGapReads && s.inOneGap(reads) {
-		for _, r := range reads {
-			s.recent.offer(recentEntry{key: r.Key}, resolved, cleared)
-		}
+	p := prefetch{s, resolved, s.recent.cleared.Load()}
+	if len(reads) >= minGapReads {
+		reads = p.walk(reads)
+	}
+	if len(reads) == 0 {
 		return
 	}
 	_ = s.reader.withCursor(nil, nil, true, func(c *cursor) error {
 		for _, r := range reads {
-			switch found, err := c.seekVersion(r.Key, latestRevision, r.need); {
-			case err != nil:
+			found, err := c.seekVersion(r.Key, latestRevision, r.need)
+			if err != nil {
 				return err
-			case found.modRevision == 0:
-				s.recent.offer(recentEntry{key: r.Key}, resolved, cleared)
-			case c.row != nil && found.modRevision <= resolved:
-				s.recent.offer(c.entry(r.Key, found), resolved, cleared)
 			}
+			p.offer(c, r.Key, found)
 		}
 		return nil
 	})
@@ -101,17 +101,63 @@ func (s *Store) Prefetch(reads []ColdRead, resolved int64) {
 // minGapReads lookups in Bloom filters cost more than one seek, which reads a block on every level.
 const minGapReads = 32
 
-// inOneGap reports whether the keys ascend and the engine has no row from the first to the last, as
-// when a store is loaded in key order.
-func (s *Store) inOneGap(reads []ColdRead) bool {
+// prefetch is one call of Prefetch.
+type prefetch struct {
+	s        *Store
+	resolved int64
+	cleared  uint64
+}
+
+// offer keeps the newest version of a key, which the cursor has just read, or with revision 0 its absence.
+func (p prefetch) offer(c *cursor, key []byte, found row) {
+	switch {
+	case found.modRevision == 0:
+		p.s.recent.offer(recentEntry{key: key}, p.resolved, p.cleared)
+	case c.row != nil && found.modRevision <= p.resolved:
+		p.s.recent.offer(c.entry(key, found), p.resolved, p.cleared)
+	}
+}
+
+// walk reads ascending keys with one seek, as when a store is loaded or rewritten in key order. It stops once it has
+// passed more other keys than its own, and returns the reads that are left.
+func (p prefetch) walk(reads []ColdRead) (rest []ColdRead) {
 	if !slices.IsSortedFunc(reads, func(a, b ColdRead) int { return bytes.Compare(a.Key, b.Key) }) {
-		return false
+		return reads
 	}
 	_, end := interval(reads[len(reads)-1].Key, nil)
-	found := false
-	err := s.reader.withSpan(reads[0].Key, end, func(c *cursor) error {
-		found = c.it.First()
+	rest = reads
+	_ = p.s.reader.withSpan(reads[0].Key, end, func(c *cursor) (err error) {
+		var r row
+		var key []byte
+		others := 0
+		for ok := c.it.First(); c.onVersion(ok, &r); ok = c.it.NextPrefix() {
+			if key, err = appendUserKey(key[:0], r.prefix); err != nil {
+				return err
+			}
+			for ; len(rest) > 0 && bytes.Compare(rest[0].Key, key) < 0; rest = rest[1:] {
+				p.offer(c, rest[0].Key, tombstoneAt(0))
+			}
+			if len(rest) == 0 || !bytes.Equal(rest[0].Key, key) {
+				if others++; others > len(reads)-len(rest) {
+					return nil
+				}
+				continue
+			}
+			for ; len(rest) > 0 && bytes.Equal(rest[0].Key, key); rest = rest[1:] {
+				found, err := c.current(key, latestRevision, rest[0].need)
+				if err != nil {
+					return err
+				}
+				p.offer(c, key, found)
+			}
+		}
+		if err := c.scanError(); err != nil {
+			return err
+		}
+		for ; len(rest) > 0; rest = rest[1:] {
+			p.offer(c, rest[0].Key, tombstoneAt(0))
+		}
 		return nil
 	})
-	return err == nil && !found
+	return rest
 }

@@ -83,9 +83,22 @@ func (r *Request) Spans() []Access {
 	case r.Range != nil:
 		return onlyAccess(r.Range.Key, r.Range.RangeEnd, false)
 	case r.Txn != nil:
-		return appendTxnAccess(make([]Access, 0, len(r.Txn.Compare)+len(r.Txn.Success)+len(r.Txn.Failure)), r.Txn)
+		return appendTxnAccess(make([]Access, 0, countAccesses(r.Txn)), r.Txn)
 	}
 	return nil
+}
+
+// countAccesses returns an upper bound on the spans of a transaction.
+func countAccesses(txn *pb.TxnRequest) int {
+	n := len(txn.GetCompare())
+	for _, ops := range [2][]*pb.RequestOp{txn.GetSuccess(), txn.GetFailure()} {
+		for _, op := range ops {
+			if n++; op.GetRequestTxn() != nil {
+				n += countAccesses(op.GetRequestTxn())
+			}
+		}
+	}
+	return n
 }
 
 // onlyAccess returns the spans of one operation. Those of a short key take one allocation.

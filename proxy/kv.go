@@ -12,6 +12,7 @@ import (
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/importmark"
+	"github.com/hawser-kv/hawser/proto/wire"
 	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/guard"
 	"github.com/hawser-kv/hawser/proxy/router"
@@ -152,7 +153,7 @@ func (s *kvServer) Txn(ctx context.Context, r *pb.TxnRequest) (resp *pb.TxnRespo
 // tooLarge reports whether etcd's log entry for a request would exceed the limit.
 func (s *kvServer) tooLarge(req *mvcc.Request, body proto.Message) bool {
 	const maxEntryOverhead = 128
-	if req.IsReadOnly() || proto.Size(body)+maxEntryOverhead <= s.MaxRequestBytes {
+	if req.IsReadOnly() || wire.Size(body)+maxEntryOverhead <= s.MaxRequestBytes {
 		return false
 	}
 	// The id has the size of etcd's, with the low part of the member id on top.

@@ -11,7 +11,7 @@ import (
 
 // Unmarshal is proto.Unmarshal, except that equal keys in m may share memory. It decodes puts and transactions itself,
 // because protobuf reflects on each oneof, and allocates every wrapper and every copy of a key. It leaves other messages,
-// malformed input, unknown fields, nested transactions and rare options to protobuf.
+// malformed input, unknown fields, deeply nested transactions and rare options to protobuf.
 func Unmarshal(b []byte, m proto.Message) error { return unmarshal(b, m, len(b)) }
 
 // UnmarshalOwned is Unmarshal for bytes that never change again. A value that is most of b is not
@@ -39,7 +39,12 @@ type decoder struct {
 	maxCopied int
 	lastKey   []byte
 	declined  bool
+	// depth counts the transactions around the current one.
+	depth int
 }
+
+// maxDepth is enough for the groups of a bulk load. Beyond it, protobuf applies its own limit.
+const maxDepth = 2
 
 func (d *decoder) message(b []byte, m proto.Message) {
 	switch m := m.(type) {

@@ -73,6 +73,8 @@ func (d *decoder) compare(b []byte) *pb.Compare {
 			m.create.CreateRevision, m.TargetUnion = int64(number), &m.create
 		case 6<<3 | fields.VarintField:
 			m.mod.ModRevision, m.TargetUnion = int64(number), &m.mod
+		case 64<<3 | fields.BytesField:
+			m.RangeEnd = clone(content)
 		default:
 			d.declined = true
 		}
@@ -110,6 +112,20 @@ func (d *decoder) operation(b []byte) *pb.RequestOp {
 		})
 		o.op.Request, o.wrapper.RequestDeleteRange = &o.wrapper, &o.body
 		d.byProtobuf(content, &o.body)
+		return &o.op
+	case 4<<3 | fields.BytesField:
+		if d.depth == maxDepth {
+			break
+		}
+		o := new(struct {
+			op      pb.RequestOp
+			wrapper pb.RequestOp_RequestTxn
+			body    pb.TxnRequest
+		})
+		o.op.Request, o.wrapper.RequestTxn = &o.wrapper, &o.body
+		d.depth++
+		d.txn(content, &o.body)
+		d.depth--
 		return &o.op
 	}
 	d.declined = true

@@ -14,12 +14,13 @@ import (
 	"github.com/hawser-kv/hawser/proto/importmark"
 )
 
-// samples has the requests of the KV service. The first three must be decoded directly.
+// samples has the requests of the KV service. The first four must be decoded directly.
 var samples = []proto.Message{
 	parse(&pb.TxnRequest{}, `compare {key: "k" target: MOD mod_revision: 300}
 		success {request_put {key: "k" value: "v" lease: -7 prev_kv: true}} failure {request_range {key: "k"}}`),
 	parse(&pb.TxnRequest{}, `compare {key: "a" result: LESS version: 0} compare {create_revision: 1} success {request_delete_range {key: "a"}} success {request_range {}}`),
 	parse(&pb.PutRequest{}, `key: "k" value: "a value that is most of the request"`),
+	parse(&pb.TxnRequest{}, `compare {key: "a" range_end: "c" version: 0} success {request_txn {compare {key: "a"} success {request_put {key: "a"}}}} success {request_txn {}}`),
 	parse(&pb.RangeRequest{}, `key: "a" range_end: "b" limit: 500 revision: 9`),
 	parse(&pb.DeleteRangeRequest{}, `key: "a" prev_kv: true`),
 	parse(&pb.TxnRequest{}, `compare {range_end: "b" value: ""} success {} success {request_txn {success {request_put {key: "b"}}}}`),
@@ -52,6 +53,9 @@ func compareWithProtobuf(t *testing.T, sample uint8, b []byte) {
 	}
 	if err != nil || ownedErr != nil || wantErr != nil || !proto.Equal(got, want) || !proto.Equal(owned, want) {
 		t.Fatalf("%T %x: got %v, %v and %v, %v; want %v, %v", got, b, got, err, owned, ownedErr, want, wantErr)
+	}
+	if Size(got) != proto.Size(want) {
+		t.Fatalf("%v has %d bytes, want %d", got, Size(got), proto.Size(want))
 	}
 }
 
@@ -124,7 +128,7 @@ func FuzzCodec(f *testing.F) {
 }
 
 func TestCommonMessagesAreDecodedDirectly(t *testing.T) {
-	for _, m := range samples[:3] {
+	for _, m := range samples[:4] {
 		var d decoder
 		if d.message(encode(t, m), m.ProtoReflect().New().Interface()); d.declined {
 			t.Errorf("%v is left to protobuf", m)

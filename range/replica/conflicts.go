@@ -27,10 +27,10 @@ import (
 // order of their arrival, or nearly so, there is none then, and each has looked twice,
 // whatever the number of those that it stands behind.
 type conflicts struct {
-	// reads and writes hold the spans of the requests that are not in sorted, each at the
+	// reads and writes hold the spans that are not in a ticket's run, each at the
 	// place of its request. Reads do not conflict, so they are never compared.
 	reads, writes spans.Tree[*ticket]
-	// sorted has a few requests that write many ascending spans, as in a bulk load. They are searched in place.
+	// sorted has a few requests that end with many ascending writes, as in a bulk load. Those are searched in place.
 	sorted []*ticket
 	// newest is the place of the request that came last.
 	newest uint64
@@ -53,26 +53,30 @@ type ticket struct {
 	firstWaiter            *ticket
 	prevWaiter, nextWaiter *ticket
 	left                   bool
-	// sorted: it is in conflicts.sorted, and not in the trees.
-	sorted bool
+	// run is the last accesses, which are not in the trees. It is empty unless the ticket is in conflicts.sorted.
+	run []mvcc.Access
 }
+
+// unsorted returns the accesses that are in the trees.
+func (t *ticket) unsorted() []mvcc.Access { return t.accesses[:len(t.accesses)-len(t.run)] }
 
 // enter adds a request behind all that are there. It reports whether it is
 // free at once; if not, unblocked is called for it later.
 func (c *conflicts) enter(t *ticket) bool {
 	c.newest++
 	t.place = c.newest
-	t.sorted = len(t.accesses) >= minSortedSpans && len(c.sorted) < maxSortedRequests && ascendingWrites(t.accesses)
+	if len(t.accesses) >= minSortedSpans && len(c.sorted) < maxSortedRequests {
+		t.run = finalRun(t.accesses)
+	}
 	t.waitFor(c.blockerOf(t))
 	if invariants.Enabled {
 		c.plain = append(c.plain, t)
 		c.plain.verifyBlocker(t)
 	}
-	if t.sorted {
+	if len(t.run) > 0 {
 		c.sorted = append(c.sorted, t)
-		return t.blocker == nil
 	}
-	for i := range t.accesses {
+	for i := range t.unsorted() {
 		a := &t.accesses[i]
 		c.nodes += c.treeOf(a).Set(a.Start, a.End, t.place, t)
 	}
@@ -89,13 +93,12 @@ func (c *conflicts) leave(t *ticket) {
 	if invariants.Enabled {
 		c.plain.remove(t)
 	}
-	if t.sorted {
+	if len(t.run) > 0 {
 		c.sorted = slices.DeleteFunc(c.sorted, func(other *ticket) bool { return other == t })
-	} else {
-		for i := range t.accesses {
-			a := &t.accesses[i]
-			c.nodes += c.treeOf(a).Delete(a.Start, a.End, t.place)
-		}
+	}
+	for i := range t.unsorted() {
+		a := &t.accesses[i]
+		c.nodes += c.treeOf(a).Delete(a.Start, a.End, t.place)
 	}
 	t.stopWaiting()
 	if t.firstWaiter == nil {
@@ -129,8 +132,12 @@ func (c *conflicts) blockerOf(t *ticket) (blocker *ticket) {
 			blocker, latest = found, place
 		}
 	}
-	for i := range t.accesses {
-		a := &t.accesses[i]
+	accesses := t.accesses
+	if len(t.run) > 0 && !c.mayTouchRun(t) {
+		accesses = t.unsorted()
+	}
+	for i := range accesses {
+		a := &accesses[i]
 		look(&c.writes, a)
 		if a.Write {
 			look(&c.reads, a)
@@ -147,14 +154,28 @@ func (c *conflicts) blockerOf(t *ticket) (blocker *ticket) {
 // Every request searches all sorted ones, so only a few large ones stay out of the trees.
 const minSortedSpans, maxSortedRequests = 32, 16
 
-// ascendingWrites reports whether each span is written, and ends before the next begins.
-func ascendingWrites(spans []mvcc.Access) bool {
-	for i := range spans {
-		if !spans[i].Write || endsBefore(&spans[i], &spans[i]) || i > 0 && !endsBefore(&spans[i-1], &spans[i]) {
-			return false
+// finalRun returns the last spans that are written and each end before the next begins, or nil if these are few.
+func finalRun(spans []mvcc.Access) []mvcc.Access {
+	first := len(spans)
+	for ; first > 0; first-- {
+		a := &spans[first-1]
+		if !a.Write || endsBefore(a, a) || first < len(spans) && !endsBefore(a, &spans[first]) {
+			break
 		}
 	}
-	return true
+	if len(spans)-first < minSortedSpans {
+		return nil
+	}
+	return spans[first:]
+}
+
+// mayTouchRun reports whether the trees have a span of an earlier request between the ends of a ticket's run.
+func (c *conflicts) mayTouchRun(t *ticket) bool {
+	start, end := t.run[0].Start, t.run[len(t.run)-1].End
+	_, _, written, writeNodes := c.writes.Latest(start, end, 0, t.place)
+	_, _, read, readNodes := c.reads.Latest(start, end, 0, t.place)
+	c.nodes += writeNodes + readNodes
+	return written || read
 }
 
 // endsBefore reports whether a ends at or before the start of b.
@@ -162,11 +183,11 @@ func endsBefore(a, b *mvcc.Access) bool {
 	return len(a.End) > 0 && bytes.Compare(a.End, b.Start) <= 0
 }
 
-// conflictsWith reports whether t, which is sorted, conflicts with another request.
+// conflictsWith reports whether the run of t conflicts with another request.
 func (t *ticket) conflictsWith(other *ticket) bool {
-	own, theirs := t.accesses, other.accesses
-	if other.sorted && (endsBefore(&own[len(own)-1], &theirs[0]) || endsBefore(&theirs[len(theirs)-1], &own[0])) {
-		return false
+	own, theirs := t.run, other.accesses
+	if run := other.run; len(run) > 0 && (endsBefore(&own[len(own)-1], &run[0]) || endsBefore(&run[len(run)-1], &own[0])) {
+		theirs = other.unsorted()
 	}
 	for i := range theirs {
 		a := &theirs[i]

@@ -77,6 +77,11 @@ func TestRequestsAreFreeExactlyWhenNoEarlierConflictIsLeft(t *testing.T) {
 				if seed%20 == 0 && rng.Intn(4) > 0 {
 					x.accesses = append(ascendingPuts(rng), x.accesses[:rng.Intn(5)/4]...)
 				}
+				if seed%20 == 1 && rng.Intn(4) > 0 { // A run behind a guard.
+					puts := ascendingPuts(rng)
+					guard := mvcc.Access{Start: puts[rng.Intn(len(puts))].Start, End: puts[len(puts)-1].End}
+					x.accesses = slices.Concat([]mvcc.Access{guard}[:rng.Intn(2)], x.accesses[:rng.Intn(2)], puts)
+				}
 				naive.present = append(naive.present, x)
 				if c.enter(x) {
 					freed[x] = true
