@@ -11,8 +11,10 @@ import (
 	"strings"
 	"testing"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/backup/online"
 	"github.com/hawser-kv/hawser/backup/records"
@@ -203,4 +205,30 @@ func TestSmallValuesReplaceLargeOnes(t *testing.T) {
 	wantEqual(t, r.load(numbered(10, 1<<20), online.Fail), "10 0 0")
 	wantEqual(t, r.load(numbered(12, 1), online.Overwrite), "12 0 0")
 	r.wantStored(numbered(12, 1))
+}
+
+func TestTransactionIsEncodedAsProtobufDoes(t *testing.T) {
+	var entries []*entry
+	for i := range 3*groupKeys + 1 {
+		entries = append(entries, &entry{Record: records.Record{Key: []byte(keyOf(i)), Value: make([]byte, i*i)}})
+	}
+	for _, g := range []guard{spanVacant, keysAbsent, unguarded} {
+		var got, want pb.TxnRequest
+		if g == spanVacant {
+			want.Compare = []*pb.Compare{absent([]byte(keyOf(0)), []byte(keyOf(3*groupKeys)+"\x00"))}
+		}
+		for group := range slices.Chunk(entries, groupKeys) {
+			nested := new(pb.TxnRequest)
+			for _, e := range group {
+				nested.Success = append(nested.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: e.Key, Value: e.Value}}})
+				if g == keysAbsent {
+					nested.Compare = append(nested.Compare, absent(e.Key, nil))
+				}
+			}
+			want.Success = append(want.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestTxn{RequestTxn: nested}})
+		}
+		if err := proto.Unmarshal(encodeTxn(entries, g), &got); err != nil || !proto.Equal(&got, &want) {
+			t.Errorf("guard %d: the transactions differ (%v)", g, err)
+		}
+	}
 }

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 
@@ -43,7 +42,7 @@ func newRig(t *testing.T, opt testcluster.Options) *rig {
 func (r *rig) Invoke(ctx context.Context, method string, request, response any, opts ...grpc.CallOption) error {
 	send := func() error { return r.ClientConnInterface.Invoke(ctx, method, request, response, opts...) }
 	intercept := r.onRange
-	if txn, ok := request.(*pb.TxnRequest); ok && txn.Success[0].GetRequestRange() == nil {
+	if _, isWrite := request.([]byte); isWrite {
 		intercept = r.onWrite
 	}
 	if intercept == nil {

@@ -4,26 +4,30 @@ import (
 	"context"
 	"errors"
 	"math"
+	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/mem"
+	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/proto/fields"
 )
 
-// This file reads responses in place. protobuf would allocate several times for each key, which takes as long as
-// all the rest of an export.
+// This file encodes puts, and reads responses in place. protobuf would reflect and allocate several times for each key.
 
 var errMalformed = errors.New("the server sent a malformed response")
 
-// undecodedCodec leaves a response encoded, in a *[]byte.
+// undecodedCodec leaves a response encoded, in a *[]byte. A request is a message, or a []byte that is encoded already.
 type undecodedCodec struct{}
 
 func (undecodedCodec) Name() string { return "proto" }
 
 func (undecodedCodec) Marshal(request any) (mem.BufferSlice, error) {
+	if encoded, ok := request.([]byte); ok {
+		return mem.BufferSlice{mem.SliceBuffer(encoded)}, nil
+	}
 	encoded, err := proto.Marshal(request.(proto.Message))
 	return mem.BufferSlice{mem.SliceBuffer(encoded)}, err
 }
@@ -34,7 +38,7 @@ func (undecodedCodec) Unmarshal(data mem.BufferSlice, response any) error {
 }
 
 // invoke returns the encoded response to a request. One above maxBytes is an error for which tenancy.ExceedsLimits holds.
-func (c Cluster) invoke(ctx context.Context, method string, request proto.Message, maxBytes int) (response []byte, _ error) {
+func (c Cluster) invoke(ctx context.Context, method string, request any, maxBytes int) (response []byte, _ error) {
 	err := c.Conn.Invoke(ctx, method, request, &response, grpc.ForceCodecV2(undecodedCodec{}), grpc.MaxCallRecvMsgSize(maxBytes))
 	return response, err
 }
@@ -147,4 +151,36 @@ func decodeTxn(response []byte) (t txnResult) {
 		}
 	}
 	return t
+}
+
+// encodeTxn returns a pb.TxnRequest that puts some entries, with a nested transaction for each group.
+func encodeTxn(entries []*entry, g guard) []byte {
+	// These are the numbers of fields in a transaction, an operation and a put. Each takes one byte.
+	const compare, success, requestPut, requestTxn, key, value = 1, 2, 2, 4, 1, 2
+	fieldBytes := func(content int) int { return 1 + protowire.SizeBytes(content) }
+	txn := make([]byte, 0, batchBytes)
+	if g == spanVacant {
+		txn = fields.AppendMessage(txn, compare, absent(spanOf(entries)))
+	}
+	var nested []byte
+	for group := range slices.Chunk(entries, groupKeys) {
+		nested = nested[:0]
+		for _, e := range group {
+			if g == keysAbsent {
+				nested = fields.AppendMessage(nested, compare, absent(e.Key, nil))
+			}
+			put := fieldBytes(len(e.Key)) + fieldBytes(len(e.Value))
+			nested = fields.AppendLength(fields.AppendLength(nested, success, fieldBytes(put)), requestPut, put)
+			nested = append(fields.AppendLength(nested, key, len(e.Key)), e.Key...)
+			nested = append(fields.AppendLength(nested, value, len(e.Value)), e.Value...)
+		}
+		txn = fields.AppendLength(fields.AppendLength(txn, success, fieldBytes(len(nested))), requestTxn, len(nested))
+		txn = append(txn, nested...)
+	}
+	return txn
+}
+
+// absent returns the condition that an interval has no key.
+func absent(key, end []byte) *pb.Compare {
+	return &pb.Compare{Key: key, RangeEnd: end, Target: pb.Compare_VERSION, TargetUnion: &pb.Compare_Version{}}
 }

@@ -87,7 +87,7 @@ func (w batchWriter) compare(ctx context.Context, entries []*entry) (guard, erro
 // put writes entries in one transaction, or in more if the server's limits are lower than the defaults. Those whose
 // guard fails stay open.
 func (w batchWriter) put(ctx context.Context, entries []*entry, g guard) error {
-	response, err := w.send(ctx, entries, pb.KV_Txn_FullMethodName, transaction(entries, g))
+	response, err := w.send(ctx, entries, pb.KV_Txn_FullMethodName, encodeTxn(entries, g))
 	switch {
 	case tenancy.ExceedsLimits(err) && len(entries) > 1:
 		return inHalves(entries, func(half []*entry) error { return w.put(ctx, half, g) })
@@ -142,7 +142,7 @@ func (w batchWriter) wrote(entries []*entry, revision int64) {
 }
 
 // send makes a request that writes entries. The end of ctx cancels no try, because its result would then be ambiguous.
-func (w batchWriter) send(ctx context.Context, entries []*entry, method string, request proto.Message) (response []byte, _ error) {
+func (w batchWriter) send(ctx context.Context, entries []*entry, method string, request any) (response []byte, _ error) {
 	err := w.cluster.patiently(ctx, func(ctx context.Context) (err error) {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), w.cluster.Timeout)
 		defer cancel()
@@ -160,37 +160,4 @@ func (w batchWriter) send(ctx context.Context, entries []*entry, method string, 
 func mayBeApplied(err error) bool {
 	code := status.Code(err)
 	return tenancy.Unanswered(err) || code == codes.Canceled || code == codes.Unknown || code == codes.Internal
-}
-
-// transaction returns the puts of some entries, with a nested transaction for each group.
-func transaction(entries []*entry, g guard) *pb.TxnRequest {
-	puts := make([]struct {
-		op      pb.RequestOp
-		wrapper pb.RequestOp_RequestPut
-		body    pb.PutRequest
-	}, len(entries))
-	txn := new(pb.TxnRequest)
-	if g == spanVacant {
-		txn.Compare = []*pb.Compare{absent(spanOf(entries))}
-	}
-	for group := range slices.Chunk(entries, groupKeys) {
-		nested := &pb.TxnRequest{Success: make([]*pb.RequestOp, len(group))}
-		for i, e := range group {
-			put := &puts[i]
-			put.op.Request, put.wrapper.RequestPut = &put.wrapper, &put.body
-			put.body.Key, put.body.Value = e.Key, e.Value
-			nested.Success[i] = &put.op
-			if g == keysAbsent {
-				nested.Compare = append(nested.Compare, absent(e.Key, nil))
-			}
-		}
-		puts = puts[len(group):]
-		txn.Success = append(txn.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestTxn{RequestTxn: nested}})
-	}
-	return txn
-}
-
-// absent returns the condition that an interval has no key.
-func absent(key, end []byte) *pb.Compare {
-	return &pb.Compare{Key: key, RangeEnd: end, Target: pb.Compare_VERSION, TargetUnion: &pb.Compare_Version{}}
 }
