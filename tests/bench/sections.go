@@ -15,6 +15,7 @@ import (
 	"github.com/hawser-kv/hawser/tests/bench/rates"
 	"github.com/hawser-kv/hawser/tests/bench/scaling"
 	"github.com/hawser-kv/hawser/tests/bench/traffic"
+	"github.com/hawser-kv/hawser/tests/bench/transfer"
 	"github.com/hawser-kv/hawser/tests/bench/watches"
 )
 
@@ -188,6 +189,16 @@ var unpublished = []section{
 	{
 		name: "storm-one-member", run: isolation.StormOnOneMember, ownCommand: onlyByName, plan: planIsolation, quick: quickIsolation,
 		full: harness.Sizes{Rounds: 3, Keys: 10_000, Settle: 2 * second, Time: 10 * second},
+	},
+	{
+		name: "import-export", run: transfer.ImportAndExport, ownCommand: onlyByName,
+		full:  harness.Sizes{Rounds: 3, Keys: 1_000_000, Settle: 2 * second},
+		quick: harness.Sizes{Rounds: 1, Keys: 5000},
+		plan:  func(s harness.Sizes) time.Duration { return times(s, 8, 25*second+s.Settle) },
+	},
+	{
+		name: "beside-import", run: isolation.BesideAnImport, plan: planIsolation, ownCommand: onlyByName, quick: quickIsolation,
+		full: harness.Sizes{Rounds: 3, Keys: 1_000_000, Settle: 2 * second, Time: 20 * second},
 	},
 }
 

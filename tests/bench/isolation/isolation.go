@@ -5,10 +5,14 @@ package isolation
 import (
 	"context"
 	"fmt"
+	"os"
 	"sync"
 	"time"
 
+	"google.golang.org/grpc"
+
 	"github.com/hawser-kv/hawser/tests/bench/harness"
+	"github.com/hawser-kv/hawser/tests/bench/transfer"
 )
 
 const (
@@ -27,6 +31,29 @@ func BesideBulkWriters(ctx context.Context, r *harness.Run) error {
 		o.record(r, c.Name)
 		r.Show(c.Name, "The writers' throughput", float64(o.loads[0].Bytes)/o.elapsed.Seconds()/1e6, harness.MB+harness.PerSecond)
 		return nil
+	})
+}
+
+// BesideAnImport times the quiet client beside `hawser import`, which loads Sizes.Keys records under one new prefix after the other.
+func BesideAnImport(ctx context.Context, r *harness.Run) error {
+	file, err := transfer.WriteFile(r)
+	defer os.Remove(file)
+	if err != nil {
+		return err
+	}
+	imports := load{clients: 1, run: func(ctx context.Context, c *harness.Cluster, _ *grpc.ClientConn, _ int, t *harness.Tally) {
+		for i := 0; ctx.Err() == nil; i++ {
+			if err := transfer.Command(ctx, r, c, "import", file, "--prefix", fmt.Sprint("/import", i)); err != nil {
+				t.Fail(ctx, err)
+			}
+		}
+	}}
+	return r.Alone(ctx, harness.Spec{}.Rivals(), func(c *harness.Cluster) error {
+		o, err := beside(ctx, r, c, imports)
+		if err == nil {
+			o.record(r, c.Name)
+		}
+		return err
 	})
 }
 
