@@ -153,8 +153,10 @@ func (r *rowReader) next() (row, error) {
 			return row{}, err
 		case err != nil && !malformed:
 			return row{}, lineError(line, err)
-		case !utf8.Valid(text) || bytes.IndexByte(text, 0) >= 0:
+		case !utf8.Valid(text):
 			return row{}, lineError(line, errNotText)
+		case bytes.IndexByte(text, 0) >= 0:
+			return row{}, lineError(line, errors.New("it has a zero byte; save the file as UTF-8, or use JSON Lines for binary data"))
 		case malformed:
 			return row{}, lineError(line, fmt.Errorf("%w; check the quotes and --delimiter", syntax.Err))
 		case slices.ContainsFunc(cells, func(cell string) bool { return strings.TrimSpace(cell) != "" }):

@@ -140,6 +140,7 @@ func TestBadRowIsNamedWithItsCause(t *testing.T) {
 		"id,name\n,b\n":                "line 2: the key is empty",
 		"id,name\na\u00a0,b\n":         "line 2: key \"a\\u00a0\" begins or ends with white space",
 		"id,name\na,\"b\nc,d\n":        "line 2: extraneous or missing \" in quoted-field",
+		"id,name\na,\x00\n":            "line 2: it has a zero byte",
 		"id,name\na,\xe9\n":            "line 2: it is not UTF-8",
 		"id,name\na,b\nid,name\nc,d\n": "line 3: the row repeats the header",
 		"id,name\na,\"" + strings.Repeat("x\n", maxRecordBytes/7): "line 2: the row has more than 16 MiB",

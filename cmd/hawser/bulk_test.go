@@ -65,6 +65,7 @@ func TestImportOverwritesOnlyWithConsent(t *testing.T) {
 func TestBadInputWritesNothing(t *testing.T) {
 	r := newUndoRig(t, testcluster.Options{})
 	r.expect(exitFailed, `line 3: it has neither "value".*nothing was written`, "import", fileWith(t, twoRecords+`{"key":"/p/z"}`))
+	r.expect(0, `Imported 0 records.*Warning: The input has no records`, "import", fileWith(t, ""))
 	r.expect(exitUsage, `is a directory`, "import", t.TempDir())
 	r.expect(exitUsage, `both --key-column and --value-column`, "import", "-", "--key-column", "id")
 	r.expect(exitUsage, `--password`, "import", "-", "--user", "alice")

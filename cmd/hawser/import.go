@@ -107,6 +107,9 @@ func (i *keyImport) run(ctx context.Context, path string) error {
 		return i.failEarly(ctx, err)
 	}
 	defer source.Close()
+	if source.Keys == 0 {
+		i.bar.warn("The input has no records; if a command has made it, check that command's exit code.")
+	}
 	load, err := bulk.NewImport(ctx, cluster, source)
 	if err != nil {
 		return i.failEarly(ctx, err)
