@@ -78,7 +78,7 @@ func acceptsLocalSnapshot(ctx context.Context) bool {
 func (f *Frontend) BackupSource() backupsource.Source {
 	users := export.Auth{Copy: f.Auth, Change: f.Router.ChangeAuth}
 	return backupsource.Source{
-		Keyspace: f.Keyspace, LocalPin: f.local.pin, Floors: f.floorsAt, Holds: f.Holds,
+		Keyspace: f.Keyspace, LocalPin: f.local.pin, Floors: f.floorsAt, Recovered: f.Floors.Recovered, Holds: f.Holds,
 		Auth: func(ctx context.Context) (*placementpb.AuthSnapshot, error) {
 			return users.Snapshot(ctx, export.Configured{Members: f.Members.List, Policy: f.Policy.Current, Ranges: f.knownRanges, Pinned: f.Router.PinnedRanges})
 		},

@@ -111,6 +111,13 @@ func (c *Floors) At(tenants *placementpb.TenantSet, compacted, revision int64) t
 	return tenancy.FloorsAt(c.mu.floors, c.mu.left, tenants, compacted, revision)
 }
 
+// Recovered returns the highest floor that the recovery of a range has left, or 0 (R21).
+func (c *Floors) Recovered() int64 {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	return c.mu.recovered.Highest(nil, nil)
+}
+
 // FlooredTo returns the revision up to which only the floors hide the placeholders of a load, or 0.
 func (c *Floors) FlooredTo() int64 { return c.flooredTo.Load() }
 

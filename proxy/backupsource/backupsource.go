@@ -27,6 +27,8 @@ type Source struct {
 	Auth func(context.Context) (*placementpb.AuthSnapshot, error)
 	// Floors returns the tenants, and their floors in a copy at a point that the sequencer has just given.
 	Floors func(router.Point) (*placementpb.TenantSet, tenancy.Floors)
+	// Recovered returns the highest floor that the recovery of a range has left, or 0. Floors omits those.
+	Recovered func() int64
 	// Holds keeps history for copiers.
 	Holds *tenancy.HoldCopy
 }

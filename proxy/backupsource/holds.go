@@ -39,6 +39,9 @@ func (s Holds) Hold(ctx context.Context, r *adminpb.HoldRequest) (*adminpb.HoldR
 	tenants, exact := s.Source.Floors(router.Point{Revision: revision, Compacted: compacted})
 	floors := exact.ByID(tenants, compacted)
 	resp := &adminpb.HoldResponse{Compacted: compacted, Floors: floors, HighestFloor: floors.Highest(compacted)}
+	if recovered := s.Source.Recovered(); recovered > 0 { // A standby passes it only by a load (R21).
+		resp.HighestFloor = max(resp.HighestFloor, recovered)
+	}
 	if floors != nil { // A standby keeps the floors of removed tenants apart.
 		floors[0] = exact.Current[0]
 	}

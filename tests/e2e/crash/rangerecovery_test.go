@@ -291,3 +291,28 @@ func TestRangesWithoutASurvivorComeFromABackupOrEmpty(t *testing.T) {
 		t.Errorf("after a second recovery the range has the keys %v", slices.Sorted(maps.Keys(got)))
 	}
 }
+
+func TestAStandbyLoadsAgainAfterARecovery(t *testing.T) {
+	dir := testcluster.Dir(t)
+	c := processes.Run(t, processes.Options{Binary: compat.HawserBinary(t), Dir: dir, Flags: []string{"--replicas", "1"}})
+	standby := processes.Run(t, processes.Options{Binary: compat.HawserBinary(t), Dir: testcluster.Dir(t), Members: 1})
+	cli, client := commandLine{t, c.Members[:2]}, c.Client(t, c.Members[0])
+	cli.expect(0, "", "cluster set planner=off")
+	cli.expect(0, "", "range split /b")
+	cli.place("/a", "n1")
+	cli.place("/b", "n3")
+	check(t, second(client.Put(within(t), "/b/saved", "")))
+	backups := filepath.Join(dir, "backups")
+	cli.expect(0, "", "backup create "+backups)
+	commandLine{t, standby.Members}.expect(0, "", "follow start --wait --source "+client.Endpoints()[0])
+
+	c.Members[2].Kill()
+	cli.awaitLostRange("/b")
+	cli.expect(0, "", "range recover --key /b --allow-lost-writes --backups "+backups)
+	check(t, second(client.Put(within(t), "/b/new", "")))
+	copied := standby.Client(t, standby.Members[0])
+	cli.until("both keys on the standby", func() bool {
+		found, err := copied.Get(within(t), "/b/", clientv3.WithPrefix(), clientv3.WithSerializable())
+		return err == nil && found.Count == 2
+	})
+}
