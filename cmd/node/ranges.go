@@ -95,7 +95,7 @@ func (c *Core) hostConfig() host.Config {
 
 func (c *Core) replicaConfig() replica.Config {
 	rc := replica.Config{
-		NodeID: c.NodeID, DB: c.DB, MVCC: c.MVCC, Link: c.Client, Events: c, Home: c.Meta.Leader, Pressure: c.WritePressure,
+		NodeID: c.NodeID, DB: c.DB, MVCC: c.MVCC, Link: c.Client, Events: c, Home: c.Meta.Leader, Pressure: c.replicaPressure,
 		Limits: c.cfg.Limits, KeepEntries: c.cfg.KeepEntries, MaxLogBytes: c.cfg.MaxLogBytes, ElectionTicks: c.cfg.ElectionTicks, Seed: c.cfg.Seed, Logger: c.log,
 		Prefers:        c.Members.Prefers,
 		FeedPressure:   func(id uint64) int { return c.Remote.FeedPressure(id) },

@@ -8,6 +8,7 @@ import (
 	"github.com/hawser-kv/hawser/proxy/quota"
 	"github.com/hawser-kv/hawser/range/compactor"
 	"github.com/hawser-kv/hawser/range/engine"
+	"github.com/hawser-kv/hawser/range/replica"
 )
 
 // diskSpace limits, frees and follows the node's disk space.
@@ -36,9 +37,19 @@ func (c *Core) newDiskSpace() *diskSpace {
 		LogBytes: c.Ranges.LogBytes,
 		Removed:  func() int64 { return c.collections.Load() },
 		LowDisk:  c.LowSpace, OverQuota: s.Quota.Exceeded, Alarmed: c.alarmSet.NoSpace,
+		Tight: func() bool { return c.Store.Disk().IsTight() },
 		Fault: c.Err, Logger: c.log,
 	})
 	return s
+}
+
+// replicaPressure slows the writes to the local replicas while the engine is behind, or while moves must free the disk first.
+func (c *Core) replicaPressure() int {
+	if !c.Statistics.Shedding() {
+		return c.WritePressure()
+	}
+	tickBytes := float64(c.Store.Disk().SheddingRate()) * c.cfg.Tick.Seconds()
+	return max(c.WritePressure(), replica.PressureFor(int64(tickBytes)))
 }
 
 // enforceQuota starts the task that raises NOSPACE for writes that entered at other nodes.

@@ -35,6 +35,8 @@ const (
 	loadTolerance = 0.2
 	// leastGapBytes falls to one part in gapDivisor of range-max-bytes. A rebalance has none.
 	leastGapBytes, gapDivisor = 32 << 20, 8
+	// Below ampleCapacity, that gap and the size of a range that moves for its load fall with the smallest disk.
+	ampleCapacity = 2 << 30
 	// A cut leaves both sides leastPieceShare of a member's amount, and leastPieceBytes.
 	leastPieceShare, leastPieceBytes = 0.03, 1 << 20
 )
@@ -42,9 +44,20 @@ const (
 // leastBytesGap returns the difference from a quota below which no move is worth its while.
 func (s *step) leastBytesGap() float64 {
 	if s.MaxBytes > 0 {
-		return float64(min(s.MaxBytes/gapDivisor, leastGapBytes))
+		return min(float64(s.MaxBytes/gapDivisor), s.scale*leastGapBytes)
 	}
-	return leastGapBytes
+	return s.scale * leastGapBytes
+}
+
+// scaleOf returns the factor for the sizes that count as small. It is below 1 beside a volume that they would fill before anything moves.
+func scaleOf(members []Member) float64 {
+	least := int64(ampleCapacity)
+	for i := range members {
+		if m := &members[i]; m.Capacity > 0 && m.accepts() {
+			least = min(least, m.Capacity)
+		}
+	}
+	return float64(least) / ampleCapacity
 }
 
 // class is the ranges of a rule that are balanced together, by one measure.

@@ -112,7 +112,7 @@ func (s *step) measureOf(i int) measure {
 	least := min(d.load/float64(minDenseShare*max(len(d.takers), 1)), minHotLoad)
 	bytesShare := float64(r.weight()) / (d.bytes + sparseFloors*s.leastBytesGap())
 	dense := r.Load >= least && r.Load/d.load >= denseFactor*bytesShare
-	cheap := r.Bytes <= max(smallBytes, 2*r.BytesAtSpread)
+	cheap := r.Bytes <= max(int64(s.scale*smallBytes), 2*r.BytesAtSpread)
 	if dense && (cheap || r.EvenlyLoaded && s.heat.isHot(r)) {
 		return byLoad
 	}

@@ -161,6 +161,8 @@ type step struct {
 	// repairing is set while some range is being repaired, or could be. No optional move begins.
 	repairing bool
 	heat      heat
+	// scale is the result of scaleOf.
+	scale float64
 	// domains are the ranges of each rule, and domainOf has that of each range.
 	domains  []*domain
 	domainOf []*domain
@@ -177,7 +179,7 @@ type traffic struct {
 func newStep(c *Cluster, paced bool) *step {
 	s := &step{
 		Cluster: c, layout: c.Layout(), paced: paced, free: make([]bool, len(c.Ranges)), goals: make([]*Goal, len(c.Ranges)),
-		incoming: map[uint64]traffic{}, outgoing: map[uint64]int{}, routes: map[route]bool{},
+		incoming: map[uint64]traffic{}, outgoing: map[uint64]int{}, routes: map[route]bool{}, scale: scaleOf(c.Members),
 	}
 	allHeard := !slices.ContainsFunc(c.Members, func(m Member) bool { return !m.Heard })
 	for i := range c.Ranges {

@@ -71,11 +71,12 @@ func (s *step) repairIsNear(r *Range) bool {
 
 // abandonMoves gives up the moves that are still copying if their destination is full, or if they
 // are optional and a repair or an urgent split is due. A move off a lost or corrupt replica is itself a repair.
-// A new sequencer may begin the move of a large range before it knows the size, and that is given up too.
+// A new sequencer may begin the move of a large range before it knows the size, and that is given up too. So is one that its range has outgrown.
 func (s *step) abandonMoves() {
 	if !s.paced { // a forecast finishes every move
 		return
 	}
+	var outdated []*domain
 	for i := range s.Ranges {
 		r := &s.Ranges[i]
 		from, to := r.PendingMove()
@@ -95,8 +96,18 @@ func (s *step) abandonMoves() {
 		repairs := source == nil || source.Lost || slices.Contains(r.Corrupt, r.Desc.ReplicaOn(from).ReplicaId)
 		obstructs := s.repairing || s.mustSplit(r)
 		oversized := r.Uncut && r.Bytes > 4*PieceBytes && reason != rangepb.MoveReason_MOVE_REASON_REQUESTED && reason != rangepb.MoveReason_MOVE_REASON_MERGE
-		if s.full(to) || oversized || obstructs && optional(reason) && !repairs {
+		outgrown := s.outgrowsCopy(i) && (optional(reason) || reason == rangepb.MoveReason_MOVE_REASON_DISK_SPACE)
+		if s.full(to) || oversized || (outgrown || obstructs && optional(reason)) && !repairs {
 			s.actions = append(s.actions, Action{Kind: KindAbandon, Range: i})
+			if outgrown {
+				outdated = append(outdated, s.domainOf[i])
+			}
+		}
+	}
+	// The draft was for smaller sizes. Its last goals would otherwise take all that is still being written.
+	for i, goal := range s.goals {
+		if goal != nil && goal.measure == byBytes && slices.Contains(outdated, s.domainOf[i]) {
+			s.goals[i] = nil
 		}
 	}
 }

@@ -103,6 +103,45 @@ func TestDataThatGrowsAtOneEndStaysEven(t *testing.T) {
 	}
 }
 
+func TestAWrittenStoreSpreadsBeforeItFillsSmallDisks(t *testing.T) {
+	for capacity, ranges := range map[int64]int{256 * mib: 2, 100 * gib: 1} {
+		m := newStore(t, 6, 20*mib)
+		m.Ranges[0].Load = 5000
+		for i := range m.Members {
+			m.Members[i].Capacity = capacity
+		}
+		if m.converge(); len(m.Ranges) != ranges || m.sets() != ranges {
+			t.Errorf("disks of %d MiB have %d ranges on %d sets", capacity/mib, len(m.Ranges), m.sets())
+		}
+	}
+}
+
+func TestAMoveThatItsRangeOutgrowsGivesWayToASplit(t *testing.T) {
+	isAbandon := func(a Action) bool { return a.Kind == KindAbandon }
+	for name, c := range map[string]struct {
+		change   func(*Range)
+		givesWay bool
+	}{
+		"written":     {func(*Range) {}, true},
+		"idle":        {func(r *Range) { r.Load = 0 }, false},
+		"ample space": {func(r *Range) { r.MaxBytes = 10 * gib }, false},
+		"one key":     {func(r *Range) { r.Uncuttable = true }, false},
+	} {
+		m := newStore(t, 6, 100*mib)
+		r := &m.Ranges[0]
+		r.Load, r.MaxBytes = 1000, 150*mib
+		r.Goal = &Goal{Cause: Cause{Reason: rangepb.MoveReason_MOVE_REASON_BYTES}, parts: []part{{1, []uint64{4, 5, 6}}}, takers: 6}
+		r.Order = &Order{From: 1, To: 4, Cause: r.Goal.Cause}
+		c.change(r)
+		abandoned := slices.ContainsFunc(Plan(&m.Cluster), isAbandon)
+		r.Order = nil
+		next := Plan(&m.Cluster)
+		if abandoned != c.givesWay || slices.ContainsFunc(next, isSplit) != c.givesWay || slices.ContainsFunc(next, isMove) == c.givesWay {
+			t.Errorf("%s: abandoned: %t, and then %+v", name, abandoned, next)
+		}
+	}
+}
+
 func TestDisksOfDifferentSizesFillEvenly(t *testing.T) {
 	for _, sizes := range [][]int64{{1, 1, 1, 2, 2, 2}, {2, 3, 4, 5, 6, 7, 8}, {1, 1, 1, 1, 1, 1, 1, 1, 3}} {
 		m := newStore(t, len(sizes), 8*gib)

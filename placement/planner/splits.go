@@ -42,7 +42,7 @@ func (s *step) split() {
 			continue
 		}
 		// A range that is only large or hot may move between two orders, since no boundary may ever divide it.
-		waits := split.Key != nil || split.Trim || s.goals[i].needsCut() || s.needsPieces(i) || s.heat.isCoarse(r)
+		waits := split.Key != nil || split.Trim || s.goals[i].needsCut() || s.needsPieces(i) || s.outgrowsCopy(i) || s.heat.isCoarse(r)
 		ready := !r.SplitOrdered && (r.Measured || split.Key != nil)
 		if ready || waits {
 			s.free[i] = false
@@ -78,6 +78,8 @@ func (s *step) splitOf(i int) (Split, Cause) {
 	case s.needsPieces(i) && mayMove:
 		return half, Cause{rangepb.MoveReason_MOVE_REASON_BYTES, fmt.Sprintf("it has %s, and is copied in pieces of at most %s", sizeText(r.Bytes), sizeText(PieceBytes))}
 	case s.Paused:
+	case s.outgrowsCopy(i) && mayMove:
+		return half, Cause{rangepb.MoveReason_MOVE_REASON_DISK_SPACE, fmt.Sprintf("it is to move, and the writes during a copy of its %s would not fit into its log", sizeText(r.Bytes))}
 	case s.MaxBytes > 0 && r.Bytes > s.MaxBytes:
 		return half, Cause{rangepb.MoveReason_MOVE_REASON_BYTES, fmt.Sprintf("it has %s, and range-max-bytes is %s", sizeText(r.Bytes), sizeText(s.MaxBytes))}
 	case r.Refused, r.MaxBytes > 0 && r.Bytes > r.MaxBytes:
@@ -118,6 +120,13 @@ func (s *step) needsPieces(i int) bool {
 		return s.paced && (s.goals[i] != nil || s.repairIsNear(r))
 	}
 	return s.layout.copyIsDue(r.piece()) && (s.paced || !s.layout.copyIsDue(r.whole()))
+}
+
+// outgrowsCopy reports whether a busy range that has a goal is too large for the space of its members. They would drop
+// its log before the new replica has replayed it, and each further snapshot would be larger.
+func (s *step) outgrowsCopy(i int) bool {
+	r := &s.Ranges[i]
+	return s.paced && s.goals[i] != nil && r.Load >= minLoad && r.MaxBytes > 0 && r.Bytes > r.MaxBytes/2 && !r.Uncuttable
 }
 
 // whole returns the group as if it could be copied without a cut, and piece a part of it that can.

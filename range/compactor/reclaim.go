@@ -41,6 +41,8 @@ type ReclaimConfig struct {
 	// LowDisk, OverQuota and Alarmed report whether the node's disk is below the reserve, its
 	// quota is used up, and NOSPACE is raised for any member.
 	LowDisk, OverQuota, Alarmed func() bool
+	// Tight reports whether the disk has little room left for replicas.
+	Tight func() bool
 	// Fault returns the engine's fault, which is reported elsewhere.
 	Fault  func() error
 	Logger *zap.Logger
@@ -84,6 +86,7 @@ func (d *DiskReclaimer) Start(g *background.Group) {
 // step does what is due.
 func (d *DiskReclaimer) step(t *background.Task, policy *engine.Reclaimer) error {
 	ctx, e := t.Context(), d.cfg.Engine
+	policy.Tight = d.cfg.Tight()
 	if policy.WantsRaftLogCompaction(d.cfg.LogBytes()) {
 		if err := e.CompactRaftLogs(ctx); err != nil {
 			return err

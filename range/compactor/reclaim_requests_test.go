@@ -48,7 +48,7 @@ func TestRequestedCompactionsArePacedAndLogged(t *testing.T) {
 			no := func() bool { return false }
 			d := NewDiskReclaimer(ReclaimConfig{
 				Engine: c.engine, ReserveBytes: 256 << 20, LogBytes: func() int64 { return 0 }, Removed: removed.Load,
-				LowDisk: no, OverQuota: no, Alarmed: no, Fault: func() error { return nil }, Logger: zap.New(core),
+				LowDisk: no, Tight: no, OverQuota: no, Alarmed: no, Fault: func() error { return nil }, Logger: zap.New(core),
 			})
 			g := background.NewGroup(background.System{})
 			defer g.Stop()

@@ -18,6 +18,8 @@ const (
 	logsPart = 4
 	// minTruncatedBytes is more than logs vary by while all replicas keep up.
 	minTruncatedBytes = 32 << 20
+	// On a tight disk, one part in tightPart of the least garbage is worth a trim, or a compaction of the Raft logs.
+	tightPart = 4
 )
 
 // Reclaimer decides when the tables are merged so that what compactions of the
@@ -29,6 +31,9 @@ const (
 // enough for when a merge is worth its work. But while room is short, puts are
 // refused for what the estimate leaves out: then it decides nothing.
 type Reclaimer struct {
+	// Tight is set while garbage could keep replicas from moving to this node.
+	Tight bool
+
 	minGarbage int64
 	// left is the garbage that the last merge could not free: an estimate that is
 	// wrong, or what somebody still reads.
@@ -78,18 +83,26 @@ func (r *Reclaimer) Flushed(removed int64) { r.flushed, r.looks = removed, 0 }
 // once when it has fallen far enough from its peak for CompactRaftLogs to be worth its work.
 func (r *Reclaimer) WantsRaftLogCompaction(retained int64) bool {
 	r.longestRaftLogs = max(r.longestRaftLogs, retained)
-	if r.longestRaftLogs-retained < max(minTruncatedBytes, retained) {
+	if r.longestRaftLogs-retained < max(r.least(minTruncatedBytes), retained) {
 		return false
 	}
 	r.longestRaftLogs = retained
 	return true
 }
 
+// least returns the garbage that is worth freeing, given the usual amount.
+func (r *Reclaimer) least(usual int64) int64 {
+	if r.Tight {
+		return min(usual, r.minGarbage/tightPart)
+	}
+	return usual
+}
+
 // WantsTrim reports whether a replica may have been excised since the last Trim, or a corrupt blob
 // file is in the way, and there is enough garbage to look into it.
 func (r *Reclaimer) WantsTrim(s Size) bool {
 	r.trimmed.cutTables = min(r.trimmed.cutTables, s.cutTables)
-	return s.Garbage >= r.minGarbage &&
+	return s.Garbage >= r.least(r.minGarbage) &&
 		(s.ingests > r.trimmed.ingests || s.cutTables > r.trimmed.cutTables || s.corruptBlob != r.trimmed.corruptBlob)
 }
 

@@ -119,3 +119,14 @@ func TestSmallQuotaIsMergedForLess(t *testing.T) {
 		}
 	}
 }
+
+func TestATightDiskIsFreedOfLessGarbage(t *testing.T) {
+	for _, tight := range []bool{false, true} {
+		r := NewReclaimer(0, diskspace.Reserve)
+		r.Tight = tight
+		r.WantsRaftLogCompaction(20 << 20)
+		if logs, trim := r.WantsRaftLogCompaction(0), r.WantsTrim(Size{Garbage: 20 << 20, cutTables: 1}); logs != tight || trim != tight {
+			t.Errorf("tight: %t, but the logs are compacted: %t, and the tables trimmed: %t", tight, logs, trim)
+		}
+	}
+}

@@ -289,7 +289,7 @@ func (e *Eraser) pick() (uint64, verdict) {
 // moved away. Its erasure flushes a memtable, just when the node has not yet felt the relief of the move.
 func (e *Eraser) shouldWait(listed *rangepb.RangeDescriptor, v verdict) bool {
 	movedAway := v.erase && listed != nil && listed.ReplicaOn(e.h.cfg.NodeID) == nil && len(v.heirs) == 0
-	return movedAway && !e.h.Damaged.Has(listed.RangeId) && !e.h.Store.LowSpace() && e.cfg.Busy()
+	return movedAway && !e.h.Damaged.Has(listed.RangeId) && !e.h.Store.Disk().IsTight() && e.cfg.Busy()
 }
 
 // ended takes the result of a removal.

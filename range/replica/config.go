@@ -26,7 +26,7 @@ type Config struct {
 	// SpaceElsewhere reports whether another voter of a range can lead it while this node is low on
 	// space. Puts are then accepted.
 	SpaceElsewhere func(rangeID uint64) bool
-	// Pressure says how far the engine is behind, from 0 to capacity.MaxPressure.
+	// Pressure says how far the engine is behind, or the moves that free its disk, from 0 to capacity.MaxPressure.
 	Pressure func() int
 	// FeedPressure says how far other nodes are behind with the feeds of a range, from 0 to MaxFollowerPressure.
 	FeedPressure func(rangeID uint64) int

@@ -136,7 +136,8 @@ func (l *leader) timePassed() {
 		l.leaderless = 0
 	}
 	l.rejectLate() // before the throttle has a new allowance
-	l.hold.throttle.feeds = l.env.FeedPressure(l.rangeID)
+	incoming, _ := l.proposals.desc.Move()
+	l.hold.throttle.feeds, l.hold.throttle.moving = l.env.FeedPressure(l.rangeID), incoming != nil
 	l.hold.throttle.tick()
 	l.reportIngests()
 	l.requests.expire(l.tick, uint64(l.limits.WaitTicks))

@@ -22,13 +22,24 @@ const (
 	maxDebtTicks = 10
 )
 
+// PressureFor returns the lowest pressure that lets a range write at most so much in a tick, up to MaxFollowerPressure.
+func PressureFor(tickBytes int64) (level int) {
+	for level < MaxFollowerPressure && unpressedTickBytes>>level > tickBytes {
+		level++
+	}
+	return level
+}
+
 // throttle slows a range's writers while the engine or a feed of one of its replicas is behind. It acts
 // before evaluation: a write that has its revision is never held back, since reads wait for it.
 type throttle struct {
 	// pressure is that of this node.
 	pressure func() int
 	// feeds is the pressure of the feeds that this replica serves, as of the last tick.
-	feeds   int
+	feeds int
+	// moving is set while a replica of the range moves. A follower may be waiting for that, so a pressure
+	// that PressureFor can give does not expire.
+	moving  bool
 	reports map[uint64]pressureReport
 	// followers is the highest pressure among the reports that count.
 	followers int
@@ -70,6 +81,9 @@ func (t *throttle) tick() {
 			continue
 		}
 		r.stuck++
+		if t.moving && r.pressure <= MaxFollowerPressure {
+			r.stuck = 0
+		}
 		if t.reports[id] = r; r.stuck <= PatienceTicks {
 			t.followers = max(t.followers, min(r.pressure, MaxFollowerPressure))
 		}

@@ -70,6 +70,18 @@ func TestFollowerSlowsItsLeaderButCannotStopIt(t *testing.T) {
 	}
 }
 
+func TestFollowerSlowsItsLeaderForAsLongAsAMoveTakes(t *testing.T) {
+	const ticks, tickBytes = 3 * PatienceTicks, 500 << 10
+	th := &throttle{pressure: func() int { return 0 }, moving: true}
+	got := admitted(th, ticks, func() { th.receive(pressureFrom(2, uint64(PressureFor(tickBytes)))) })
+	if got > ticks*tickBytes || got < ticks*tickBytes/2 {
+		t.Errorf("%d bytes a tick, want up to %d", got/ticks, tickBytes)
+	}
+	if ample, none := PressureFor(1<<40), PressureFor(0); ample != 0 || none != MaxFollowerPressure {
+		t.Errorf("the pressures reach from %d to %d", ample, none)
+	}
+}
+
 type sentRound struct {
 	Round
 	sent []*raftpb.Message

@@ -78,6 +78,8 @@ const (
 	rescanBurst = 512 << 20
 	// retryTicks is how long a bucket that cannot be read is left alone.
 	retryTicks = 60
+	// sheddingTicks outlasts the splits between two moves, and the freeing of space for the next.
+	sheddingTicks = 60
 )
 
 // Monitor keeps the statistics of one node. All methods are safe for concurrent use.
@@ -93,6 +95,8 @@ type Monitor struct {
 	// running is set between Start and Stop, and scheduled while a step is due. outdated
 	// asks that step to look at the replicas again.
 	running, scheduled, outdated atomic.Bool
+	// shedding counts down the ticks since a local range was last seen moving.
+	shedding atomic.Int32
 
 	// inbox is written by other goroutines. Its lock is held only briefly.
 	inbox struct {
@@ -246,12 +250,27 @@ func (m *Monitor) tick() {
 		m.rescanBudget = rescanBurst
 	}
 	m.refresh()
+	m.watchMoves()
 	m.measureLoad()
 	m.report(true)
 	m.save(false)
 	if m.hasScans() {
 		m.wake(false)
 	}
+}
+
+// Shedding reports whether a local range has a move in progress, or has lately had one. A move between other nodes counts,
+// because this one may have to wait for it.
+func (m *Monitor) Shedding() bool { return m.shedding.Load() > 0 }
+
+func (m *Monitor) watchMoves() {
+	left := max(m.shedding.Load()-1, 0)
+	for _, r := range m.replicas {
+		if incoming, _ := r.desc.Move(); incoming != nil {
+			left = sheddingTicks
+		}
+	}
+	m.shedding.Store(left)
 }
 
 // step does a bounded amount of pending work.

@@ -245,3 +245,21 @@ func TestTheHalfWithTheWritesIsKnownBeforeTheNextTick(t *testing.T) {
 		t.Errorf("the halves report %v and %v", left, right)
 	}
 }
+
+func TestANodeShedsUntilWellAfterItsReplicaHasMoved(t *testing.T) {
+	f := newFixture(t, 16<<10)
+	wantAfter := func(d time.Duration, want bool) {
+		t.Helper()
+		if f.pass(d); f.m.Shedding() != want {
+			t.Errorf("after %v: want Shedding to be %t", f.now, want)
+		}
+	}
+	wantAfter(2*time.Second, false)
+	f.ranges[0] = &rangepb.RangeDescriptor{RangeId: 1, Epoch: 1, Replicas: []*rangepb.Replica{
+		{ReplicaId: 1}, {NodeId: 7, ReplicaId: 2, Learner: true, Replaces: 1},
+	}}
+	wantAfter(2*time.Minute, true)
+	f.ranges = nil
+	wantAfter(30*time.Second, true)
+	wantAfter(time.Minute, false)
+}

@@ -12,8 +12,8 @@ import (
 // never causes what the others reject:
 //
 //	free disk space          below it, a node
-//	2 reserves, or 10%       receives a replica only if no other node can
-//	1.5 reserves, or 5%      gives replicas away
+//	1.625 reserves, or 10%   receives a replica only if no other node can
+//	1.375 reserves, or 5%    gives replicas away
 //	1.25 reserves            accepts no new replica; having rejected puts, still does
 //	1 reserve                rejects puts
 //
@@ -24,10 +24,13 @@ const (
 	// flight. A small volume has less: see ReserveOf.
 	Reserve = 256 << 20
 
-	receiveReserves, receiveShare   = 2, 0.1
-	giveAwayReserves, giveAwayShare = 1.5, 0.05
+	receiveReserves, receiveShare   = 1.625, 0.1
+	giveAwayReserves, giveAwayShare = 1.375, 0.05
 	// The margins on the quota are larger, since one alarm stops the puts of all nodes.
 	receiveQuotaShare, giveAwayQuotaShare = 0.8, 0.9
+
+	// The space above the reserve must last for sheddingSeconds. At leastSheddingRate, the largest request still passes in time.
+	sheddingSeconds, leastSheddingRate = 30, 1 << 20
 )
 
 // ReserveOf returns the reserve of a volume of the given size, which is 0 if it is unknown.
@@ -69,6 +72,18 @@ func (u Usage) Room() int64 {
 // Excess, if positive, is how many bytes of replicas the node should give away.
 func (u Usage) Excess() int64 {
 	return -u.above(max(giveAwayReserves*float64(u.ReserveBytes()), giveAwayShare*u.disk()), giveAwayQuotaShare)
+}
+
+// IsTight reports whether the disk is known to have less than a reserve of Room. Garbage and the replicas that have moved away must then go soon.
+func (u Usage) IsTight() bool { return !u.unreadable() && u.Room() < int64(u.ReserveBytes()) }
+
+// SheddingRate returns the bytes a second that a range may write to a node whose ranges are moving.
+// Faster writes could fill its disk before the moves have freed it.
+func (u Usage) SheddingRate() int64 {
+	if u.unreadable() {
+		return largest
+	}
+	return max((int64(min(u.Free, largest))-int64(u.ReserveBytes()))/sheddingSeconds, leastSheddingRate)
 }
 
 // Capacity returns how many more bytes of replicas the node can hold at most. It is not less

@@ -10,11 +10,11 @@ func TestLimits(t *testing.T) {
 		Usage
 		room, excess, capacity int64 // in MiB
 	}{
-		"a small disk":  {Usage{Free: 350 * mib}, -162, 34, 30},
+		"a small disk":  {Usage{Free: 350 * mib}, -66, 2, 30},
 		"a large disk":  {Usage{Used: 90_000 * mib, Free: 10_000 * mib}, 0, -5000, 9680},
 		"a quota":       {Usage{Used: 850 * mib, Free: 10_000 * mib, Quota: 1000 * mib}, -50, -50, 150},
-		"no free byte":  {Usage{Used: 100 * mib, FreeKnown: true}, -512, 384, -320},
-		"unknown space": {Usage{Used: 100 * mib, Quota: 1000 * mib}, -512, 384, 900},
+		"no free byte":  {Usage{Used: 100 * mib, FreeKnown: true}, -416, 352, -320},
+		"unknown space": {Usage{Used: 100 * mib, Quota: 1000 * mib}, -416, 352, 900},
 	} {
 		if room, excess, capacity := c.Room()/mib, c.Excess()/mib, c.Capacity()/mib; room != c.room || excess != c.excess || capacity != c.capacity {
 			t.Errorf("%s: room %d, excess %d, capacity %d MiB", name, room, excess, capacity)
@@ -57,3 +57,11 @@ func TestLimitsFollowASmallVolume(t *testing.T) {
 }
 
 const mib = 1 << 20
+
+func TestWritesToASheddingNodeLeaveItsMovesTime(t *testing.T) {
+	for free, want := range map[uint64]int64{Reserve + 3000*mib: 100 * mib, Reserve + 60*mib: 2 * mib, Reserve: mib, 1: mib, 0: largest} {
+		if got := (Usage{Free: free}).SheddingRate(); got != want {
+			t.Errorf("with %d bytes free, the rate is %d, want %d", free, got, want)
+		}
+	}
+}
