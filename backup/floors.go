@@ -106,13 +106,41 @@ func (k Keys) FirstRevision(full *archive.File) (int64, error) {
 		return 0, err
 	}
 	tenants := placementpb.NewTenantSet(users.Tenants)
-	set := floorsOf(p, tenants, outsideFloors{users.OutsideFloors, users.OutsideFloors, tenants})
+	set := floorsOfFull(full, tenants, users.OutsideFloors)
+	return max(min(set.ByKey(tenants).Highest(k.Start, k.End), full.Compacted), 1), nil
+}
+
+// floorsOfFull returns the floors of a full backup alone, given the tenants and the outside floors of its auth state.
+func floorsOfFull(full *archive.File, tenants *placementpb.TenantSet, outside []*placementpb.Floor) tenancy.Floors {
+	set := floorsOf(&archive.Point{Revision: full.Revision, Files: []*archive.File{full}}, tenants, outsideFloors{outside, outside, tenants})
 	for _, t := range tenants.All() {
 		if _, recorded := full.Floors[t.Id]; !recorded { // It is newer than the keys.
 			set.Raise(t.Id, full.Compacted)
 		}
 	}
-	return max(min(set.ByKey(tenants).Highest(k.Start, k.End), full.Compacted), 1), nil
+	return set
+}
+
+// SourceOfFull returns a source that has the revisions, floors and users of a full backup, and nothing else yet.
+func SourceOfFull(summary archive.Summary, state archive.State) (*Source, error) {
+	users, err := state.Users()
+	if err != nil {
+		return nil, err
+	}
+	s := &Source{Revision: summary.Revision, Compacted: summary.Compacted}
+	if s.Auth, _, err = decodeAuth(state); err != nil || len(summary.Floors) == 0 {
+		return s, err
+	}
+	s.SetFloors(floorsOfFull(&archive.File{Summary: summary}, s.Auth.Tenants(), users.OutsideFloors), s.Auth.Tenants())
+	return s, nil
+}
+
+// SetFloors sets Compacted and Floors. etcd knows one compacted revision, which must be the highest (R17).
+func (s *Source) SetFloors(set tenancy.Floors, tenants *placementpb.TenantSet) {
+	s.Compacted = max(s.Compacted, set.Highest())
+	if set.Current.Lowest(tenants) < s.Compacted {
+		s.Floors = set.List(tenants)
+	}
 }
 
 // adoptFloorsOfPoint is adoptFloors for a point with the state of its last file, which has the recorded tenants.

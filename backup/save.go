@@ -10,7 +10,9 @@ import (
 	"math"
 	"slices"
 
+	"github.com/hawser-kv/hawser/backup/dangling"
 	"github.com/hawser-kv/hawser/backup/etcdfile"
+	"github.com/hawser-kv/hawser/internal/access"
 	"github.com/hawser-kv/hawser/internal/clock"
 	"github.com/hawser-kv/hawser/internal/scratch"
 	"github.com/hawser-kv/hawser/mvcc"
@@ -58,6 +60,51 @@ func PinnedSource(revision, compacted int64, pinned mvcc.PinnedVersions) *Source
 	return &Source{Revision: revision, Compacted: compacted, Bytes: pinned.DiskBytes(), Each: each, Close: pinned.Close}
 }
 
+// FindDangling has a source of pinned versions fill in its Dangling. The census must have preceded the pin.
+func (s *Source) FindDangling(census dangling.Census) {
+	finder, each := dangling.NewFinder(census), s.Each
+	s.Dangling = finder.Found
+	s.Each = func(visit func(*mvcc.Version) error) error {
+		return each(func(v *mvcc.Version) error {
+			finder.Visit(v)
+			return visit(v)
+		})
+	}
+}
+
+// Versions is Each, and adds the leases of live keys that have ended since.
+func (s *Source) Versions(visit func(*mvcc.Version) error) error {
+	var lastKey []byte
+	return s.Each(func(v *mvcc.Version) error {
+		if newest := string(v.Key) != string(lastKey); newest {
+			lastKey = append(lastKey[:0], v.Key...)
+			if v.Lease != 0 && s.Leases[v.Lease] == 0 && !s.Dangling[v.Lease] {
+				s.Leases[v.Lease] = endedLeaseTTL
+			}
+		}
+		return visit(v)
+	})
+}
+
+// LeaseList returns the leases by ID. They are complete once Versions has returned.
+func (s *Source) LeaseList() []etcdfile.Lease { return leaseList(s.Leases, s.LeaseTenants) }
+
+// LaterGrants returns the users who have gained access after the source's revision. etcd's format cannot show that (R16).
+func (s *Source) LaterGrants() access.ExposureReport {
+	later := access.ExposureReport{}
+	for _, g := range s.Auth.Grants() {
+		if g.Since > s.Revision {
+			later[g.User] = g
+		}
+	}
+	return later
+}
+
+// RefuseLaterGrants returns the risk of a snapshot that has them, or nil if there are none.
+func RefuseLaterGrants(later access.ExposureReport) error {
+	return later.Err("the users are newer than the keys", "try again, use 'hawser backup create'")
+}
+
 const (
 	// scratchFactor is the scratch space that a save needs per byte of incompressible data: one
 	// sorted copy, and a database whose pages are at least half full.
@@ -92,7 +139,7 @@ func Save(ctx context.Context, source *Source, space scratch.Space, pause func()
 	if err == nil {
 		err = w.Finish(&etcdfile.State{
 			Revision: source.Revision, Compacted: source.Compacted, Floors: source.Floors,
-			Leases: leaseList(source.Leases, source.LeaseTenants), Auth: exportAuth(source.Auth),
+			Leases: source.LeaseList(), Auth: exportAuth(source.Auth),
 		})
 	}
 	if err != nil {
@@ -101,17 +148,10 @@ func Save(ctx context.Context, source *Source, space scratch.Space, pause func()
 	return w, nil
 }
 
-// sortByRevision feeds the versions to sorter, and adds the leases of live keys that have ended since.
+// sortByRevision feeds the versions to sorter.
 func sortByRevision(source *Source, sorter *scratch.Sorter, step func(bytes int) error) error {
 	var encoder etcdfile.RowEncoder
-	var lastKey []byte
-	return source.Each(func(v *mvcc.Version) error {
-		if newest := string(v.Key) != string(lastKey); newest {
-			lastKey = append(lastKey[:0], v.Key...)
-			if v.Lease != 0 && source.Leases[v.Lease] == 0 && !source.Dangling[v.Lease] {
-				source.Leases[v.Lease] = endedLeaseTTL
-			}
-		}
+	return source.Versions(func(v *mvcc.Version) error {
 		key, value := encoder.Encode(v)
 		return cmp.Or(step(len(key)+len(value)+rowWeight), sorter.Add(key, value))
 	})

@@ -94,18 +94,6 @@ func (s *Saver) takeCensus(ctx context.Context) (dangling.Census, error) {
 	return dangling.NewCensus(now.Revision, listed.Leases), nil
 }
 
-// findDangling has a source of pinned versions fill in its Dangling.
-func findDangling(source *backup.Source, census dangling.Census) {
-	finder, each := dangling.NewFinder(census), source.Each
-	source.Dangling = finder.Found
-	source.Each = func(visit func(*mvcc.Version) error) error {
-		return each(func(v *mvcc.Version) error {
-			finder.Visit(v)
-			return visit(v)
-		})
-	}
-}
-
 // read returns the granted TTL of each lease whose tenant is wanted, and the tenants that leases record.
 func (l Leases) read(ctx context.Context, wanted func(tenant uint64) bool) (map[int64]int64, tenancy.LeaseRecords, error) {
 	listed, err := l.Listed(ctx)

@@ -21,6 +21,12 @@ import (
 	"github.com/hawser-kv/hawser/range/integrity"
 )
 
+// The ways that need no scratch space on a member, for root and for a tenant's user.
+const (
+	otherWays       = "'hawser snapshot save' builds the file where it stores it, and 'hawser backup create' needs no space on a member either"
+	otherTenantWays = "root's 'hawser backup create' includes the tenant, and needs no space on a member"
+)
+
 // saveAttempts bounds how often a save starts over because a node that sent data failed.
 const saveAttempts = 3
 
@@ -54,7 +60,7 @@ type Saver struct {
 // set, it saves what a recovery from this node alone would keep. It refuses the risks that the caller
 // has not accepted (WithConsent), and calls pause between steps.
 func (s *Saver) Save(ctx context.Context, allowLocal bool, pause func()) (*etcdfile.Writer, error) {
-	return s.save(ctx, pause, func(ctx context.Context) (*backup.Source, error) {
+	return s.save(ctx, pause, otherWays, func(ctx context.Context) (*backup.Source, error) {
 		source, err := s.openCurrent(ctx)
 		if errors.Is(err, errNoQuorum) && allowLocal {
 			return s.openLocal(ctx)
@@ -63,8 +69,9 @@ func (s *Saver) Save(ctx context.Context, allowLocal bool, pause func()) (*etcdf
 	})
 }
 
-// save waits for its turn and builds a snapshot of what open returns, again if a node that sent data fails.
-func (s *Saver) save(ctx context.Context, pause func(), open func(context.Context) (*backup.Source, error)) (*etcdfile.Writer, error) {
+// save waits for its turn and builds a snapshot of what open returns, again if a node that sent data fails. If the
+// node lacks the space, the error ends with advice.
+func (s *Saver) save(ctx context.Context, pause func(), advice string, open func(context.Context) (*backup.Source, error)) (*etcdfile.Writer, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	release, err := s.busy.TakeContext(ctx)
@@ -82,7 +89,7 @@ func (s *Saver) save(ctx context.Context, pause func(), open func(context.Contex
 		case err == nil:
 			return file, nil
 		case errors.Is(err, scratch.ErrNoSpace), shortage.Is(err):
-			return nil, status.Errorf(codes.ResourceExhausted, "hawser: cannot build the snapshot: %v", err)
+			return nil, status.Errorf(codes.ResourceExhausted, "hawser: cannot build the snapshot: %v; %s", err, advice)
 		case !errors.Is(err, s.SourceLost) || attempt == saveAttempts:
 			return nil, integrity.ClientError(err)
 		}

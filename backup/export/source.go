@@ -16,7 +16,6 @@ import (
 
 	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/backup/recovery"
-	"github.com/hawser-kv/hawser/internal/access"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/capacity/shortage"
 	"github.com/hawser-kv/hawser/internal/risk"
@@ -83,12 +82,7 @@ func (s *Saver) pin(ctx context.Context, pinned *atomic.Bool) (_ *backup.Source,
 		if source.Auth, err = s.Auth.current(ctx); err != nil {
 			return nil, errors.Join(err, source.Close())
 		}
-		later := access.ExposureReport{}
-		for _, g := range source.Auth.Grants() {
-			if g.Since > source.Revision {
-				later[g.User] = g
-			}
-		}
+		later := source.LaterGrants()
 		if len(later) == 0 || attempt == pinAttempts && s.consent(ctx).AllowExposedKeys {
 			if len(later) > 0 {
 				s.Logger.Warn("saving a snapshot whose users are newer than its keys", zap.Stringer("users", later))
@@ -96,12 +90,12 @@ func (s *Saver) pin(ctx context.Context, pinned *atomic.Bool) (_ *backup.Source,
 			if source.Leases, source.LeaseTenants, err = s.Leases.read(ctx, func(uint64) bool { return true }); err != nil {
 				return nil, errors.Join(err, source.Close())
 			}
-			findDangling(source, census)
+			source.FindDangling(census)
 			return source, nil
 		}
 		_ = source.Close() // It only reads.
 		if pinned.Store(false); attempt == pinAttempts {
-			return nil, refuse(risk.Refused(later.Err("the users are newer than the keys", "try again, use 'hawser backup create'"))...)
+			return nil, refuse(risk.Refused(backup.RefuseLaterGrants(later))...)
 		}
 		if !background.Sleep(ctx, pinPause) {
 			return nil, ctx.Err()

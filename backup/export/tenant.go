@@ -30,7 +30,7 @@ var errNoTenant = status.Error(codes.NotFound, "hawser: the tenant has been remo
 
 // SaveTenant builds a snapshot of a tenant as its users see it, without users or roles. It needs a quorum.
 func (s *Saver) SaveTenant(ctx context.Context, t Tenant, pause func()) (*etcdfile.Writer, error) {
-	return s.save(ctx, pause, func(ctx context.Context) (*backup.Source, error) { return s.openTenant(ctx, t) })
+	return s.save(ctx, pause, otherTenantWays, func(ctx context.Context) (*backup.Source, error) { return s.openTenant(ctx, t) })
 }
 
 func (s *Saver) openTenant(ctx context.Context, of Tenant) (*backup.Source, error) {

@@ -3,6 +3,7 @@ package online
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"errors"
 	"io"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/backup/etcdfile"
 	"github.com/hawser-kv/hawser/internal/scratch"
 	"github.com/hawser-kv/hawser/mvcc"
@@ -67,6 +69,25 @@ func (c Cluster) DownloadSnapshot(ctx context.Context, to io.Writer) (size int64
 		}
 	}
 	return 0, cmp.Or(context.Cause(ctx), err)
+}
+
+// BuildSnapshot writes what DownloadSnapshot would, but builds it in a space of the caller's. It refuses users that are
+// newer than the keys, unless allowExposedKeys is set.
+func BuildSnapshot(ctx context.Context, source *backup.Source, space scratch.Space, allowExposedKeys bool, to io.Writer) error {
+	if err := backup.RefuseLaterGrants(source.LaterGrants()); err != nil && !allowExposedKeys {
+		return errors.Join(err, source.Close())
+	}
+	file, err := backup.Save(ctx, source, space, func() {})
+	if err != nil {
+		return err
+	}
+	defer file.Close() // Only scratch space is at stake.
+	sum := sha256.New()
+	if _, err := io.Copy(io.MultiWriter(to, sum), io.NewSectionReader(file, 0, file.Size())); err != nil {
+		return err
+	}
+	_, err = to.Write(sum.Sum(nil))
+	return err
 }
 
 // headerOf verifies a tenant's snapshot, and describes it as a backup without users.

@@ -2,15 +2,20 @@ package main
 
 import (
 	"context"
+	"io"
 	"os"
+	"path/filepath"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/backup/etcdfile"
 	"github.com/hawser-kv/hawser/backup/export"
 	"github.com/hawser-kv/hawser/backup/online"
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/internal/risk"
+	"github.com/hawser-kv/hawser/internal/scratch"
 )
 
 func snapshotSaveCommand(a *app) *cobra.Command {
@@ -18,8 +23,9 @@ func snapshotSaveCommand(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "save FILE",
 		Short: "Take a snapshot, with flags that accept its risks",
-		Long:  "This writes the same file as 'etcdctl snapshot save'. Use it if the server refuses that, as it may without a quorum.",
-		Args:  cobra.ExactArgs(1),
+		Long: "This writes the same file as 'etcdctl snapshot save'. Use it if the server refuses that, as it may without a quorum. " +
+			"If the server lacks the disk space, this command builds the file itself.",
+		Args: cobra.ExactArgs(1),
 	}
 	e := a.newEnv(cmd)
 	addRecoveryFlags(cmd, &accepted)
@@ -32,7 +38,7 @@ func snapshotSaveCommand(a *app) *cobra.Command {
 			return err
 		}
 		defer e.writingFiles()()
-		err = saveSnapshot(export.WithConsent(cmd.Context(), accepted), online.Cluster{Conn: srv.conn}, args[0])
+		err = saveSnapshot(cmd.Context(), online.Cluster{Conn: srv.conn, Timeout: srv.timeout}, accepted, args[0])
 		if err == nil {
 			e.out.line("Snapshot saved at %s", config.PlainText(args[0]))
 		}
@@ -42,9 +48,9 @@ func snapshotSaveCommand(a *app) *cobra.Command {
 }
 
 // saveSnapshot replaces the file at path only with a snapshot that is verified and durable.
-func saveSnapshot(ctx context.Context, cluster online.Cluster, path string) error {
+func saveSnapshot(ctx context.Context, cluster online.Cluster, accepted risk.Consent, path string) error {
 	return replaceFile(path, func(part *os.File) error {
-		if _, err := cluster.DownloadSnapshot(ctx, part); err != nil {
+		if err := writeSnapshot(ctx, cluster, accepted, part); err != nil {
 			return err
 		}
 		snapshot, err := etcdfile.ReadOptions{SkipVersionCheck: true}.ReadFile(part)
@@ -53,4 +59,26 @@ func saveSnapshot(ctx context.Context, cluster online.Cluster, path string) erro
 		}
 		return snapshot.VerifyChecksum(func(int) error { return ctx.Err() })
 	})
+}
+
+// writeSnapshot has the server build the snapshot or, if that lacks the space, builds it beside the file.
+func writeSnapshot(ctx context.Context, cluster online.Cluster, accepted risk.Consent, file *os.File) error {
+	_, refusal := cluster.DownloadSnapshot(export.WithConsent(ctx, accepted), file)
+	if status.Code(refusal) != codes.ResourceExhausted {
+		return refusal
+	}
+	if _, err := file.Seek(0, io.SeekStart); err != nil {
+		return err
+	}
+	if err := file.Truncate(0); err != nil {
+		return err
+	}
+	source, _, err := cluster.Open(ctx)
+	if status.Code(err) == codes.FailedPrecondition { // A tenant's user has no other way.
+		return refusal
+	}
+	if err != nil {
+		return err
+	}
+	return online.BuildSnapshot(ctx, source, scratch.Space{Dir: filepath.Dir(file.Name())}, accepted.AllowExposedKeys, file)
 }

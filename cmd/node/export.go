@@ -45,7 +45,7 @@ func (f *Frontend) knownRanges() []*rangepb.RangeDescriptor {
 	return nil
 }
 
-// pinSnapshot pins each key's history above its floor. etcd knows one compacted revision, which must be the highest (R17).
+// pinSnapshot pins each key's history above its floor.
 func pinSnapshot(ctx context.Context, c *Core, local export.PinFunc) (*backup.Source, error) {
 	var tenants *placementpb.TenantSet
 	var used tenancy.Floors
@@ -57,9 +57,7 @@ func pinSnapshot(ctx context.Context, c *Core, local export.PinFunc) (*backup.So
 		return nil, err
 	}
 	source := backup.PinnedSource(at.Revision, used.Highest(), pinned)
-	if used.Current.Lowest(tenants) < source.Compacted {
-		source.Floors = used.List(tenants)
-	}
+	source.SetFloors(used, tenants)
 	return source, nil
 }
 

@@ -1,10 +1,12 @@
 package remote
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"iter"
 	"maps"
 	"slices"
 	"time"
@@ -22,8 +24,8 @@ var ErrSourceLost = errors.New("a node stopped sending its data")
 // LocalPin pins versions of pieces that have a replica on this node.
 type LocalPin func(rev, compacted int64, pieces []rangepb.Piece) (mvcc.PinnedVersions, error)
 
-// PinVersions pins the versions of pieces, each on one node that has it. The versions of a key are
-// visited together, but keys are in order only within a node. The pins end with ctx at the latest.
+// PinVersions pins the versions of pieces, each on one node that has it. The pieces ascend, and so do the
+// keys that are visited. The pins end with ctx at the latest.
 func (r *Ranges) PinVersions(ctx context.Context, local LocalPin, rev, compacted int64, pieces []rangepb.Piece) (mvcc.PinnedVersions, error) {
 	byNode := make(map[uint64][]rangepb.Piece)
 	for _, p := range pieces {
@@ -64,13 +66,45 @@ func (all pins) DiskBytes() (sum int64) {
 	return sum
 }
 
+// Each merges the rows of all nodes in the engine's order.
 func (all pins) Each(visit func(key, row []byte) error) error {
-	for _, p := range all {
-		if err := p.Each(visit); err != nil {
+	switch len(all) {
+	case 0:
+		return nil
+	case 1:
+		return all[0].Each(visit)
+	}
+	left, right := all[:len(all)/2], all[len(all)/2:]
+	var rightErr error
+	next, stop := iter.Pull2(func(yield func(key, row []byte) bool) {
+		rightErr = right.Each(func(key, row []byte) error {
+			if !yield(key, row) {
+				return context.Canceled
+			}
+			return nil
+		})
+	})
+	defer stop()
+	rightKey, rightRow, more := next()
+	// passRight visits the right rows below a key, or with nil all.
+	passRight := func(below []byte) error {
+		for ; more && (below == nil || bytes.Compare(rightKey, below) < 0); rightKey, rightRow, more = next() {
+			if err := visit(rightKey, rightRow); err != nil {
+				return err
+			}
+		}
+		return rightErr
+	}
+	err := left.Each(func(key, row []byte) error {
+		if err := passRight(key); err != nil {
 			return err
 		}
+		return visit(key, row)
+	})
+	if err != nil {
+		return err
 	}
-	return nil
+	return passRight(nil)
 }
 
 func (all pins) Close() (err error) {

@@ -4,6 +4,8 @@ import (
 	"sync"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/hawser-kv/hawser/internal/capacity/diskspace"
 )
 
 // Gate is a disk that can be made to stand still: while it is shut, no sync
@@ -88,4 +90,13 @@ func (f gatedFile) SyncData() error {
 func (f gatedFile) SyncTo(n int64) (bool, error) {
 	f.gate.pass()
 	return f.File.SyncTo(n)
+}
+
+// WithoutScratchSpace returns the real disk, as one that accepts puts but has no space for scratch files.
+func WithoutScratchSpace() vfs.FS { return crampedFS{vfs.Default} }
+
+type crampedFS struct{ vfs.FS }
+
+func (crampedFS) GetDiskUsage(string) (vfs.DiskUsage, error) {
+	return vfs.DiskUsage{TotalBytes: 10 << 30, AvailBytes: diskspace.IsClear(diskspace.Reserve)}, nil
 }
