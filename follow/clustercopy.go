@@ -6,10 +6,13 @@ import (
 	"strings"
 	"time"
 
+	"go.uber.org/zap"
+
 	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/follow/load"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/clock"
+	"github.com/hawser-kv/hawser/internal/scratch"
 	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
@@ -51,29 +54,64 @@ func (*clusterCopy) AddToReport(*Draft) {}
 // SourceDates returns all of them, so that a forced promotion also passes a restore of the source that it has not seen.
 func (c *clusterCopy) SourceDates(t *background.Task) (clock.Marks, error) { return c.source.Dates(t) }
 
-// loadSnapshot brings the keys and the users to those of a snapshot.
+// loadSnapshot brings the keys and the users to those of a snapshot. It loads a Hawser in parts if either cluster lacks the scratch space for that.
 func (c *clusterCopy) loadSnapshot(t *background.Task) error {
 	if err := c.HoldForLoad(t); err != nil {
 		return err
 	}
-	return c.LoadWith(t, func(snapshot *load.Snapshot, opts load.Options) error {
-		if err := c.BeginWriting(t); err != nil {
+	applying := false
+	err := c.LoadWith(t, func(snapshot *load.Snapshot, opts load.Options) error {
+		opts.CheckSpace = func(bytes int64) error {
+			share, err := c.checkSpace(t, bytes)
+			if err == nil {
+				err = requireShare(opts.Space, share)
+			}
 			return err
 		}
-		if err := c.admitUsers(t, &snapshot.Auth); err != nil {
-			return err
+		report := opts.Progress
+		opts.Progress = func(p load.Progress) {
+			applying = applying || p.Stage == load.Applying
+			report(p)
 		}
-		err := load.Load(t, c.ingests, snapshot, opts)
-		if _, isLoss := errors.AsType[*load.LossError](err); snapshot.Lineage == load.Restored && errors.Is(err, ingest.ErrDiverged) && !isLoss {
-			err = fmt.Errorf("%w, so the source was restored or replaced", err)
-		}
-		if err != nil {
-			return fmt.Errorf("load the snapshot: %w", err)
-		}
-		c.order.usersStored(snapshot.Auth)
-		c.logAuthWarnings(snapshot.Auth)
-		return nil
+		return c.writeWithUsers(t, snapshot, func() error { return load.Load(t, c.ingests, snapshot, opts) })
 	})
+	// A writer that has begun may hold half of a revision, so only the next session can go on.
+	if !errors.Is(err, scratch.ErrNoSpace) || applying || !c.identity.Hawser || c.identity.Host != 0 {
+		return err
+	}
+	c.Logger.Info("loading the source in parts, because its snapshot does not fit on one disk", zap.Error(err))
+	var parts load.Parts
+	return c.loadInParts(t, func(snapshot *load.Snapshot, opts load.Options) (complete bool, err error) {
+		opts.CheckSpace = func(bytes int64) error {
+			_, err := c.checkSpace(t, bytes)
+			return err
+		}
+		err = c.writeWithUsers(t, snapshot, func() (err error) {
+			complete, err = parts.LoadPart(t, c.ingests, snapshot, opts)
+			return err
+		})
+		return complete, err
+	})
+}
+
+// writeWithUsers admits the users of a snapshot, and has write load them with its keys.
+func (c *clusterCopy) writeWithUsers(t *background.Task, snapshot *load.Snapshot, write func() error) error {
+	if err := c.BeginWriting(t); err != nil {
+		return err
+	}
+	if err := c.admitUsers(t, &snapshot.Auth); err != nil {
+		return err
+	}
+	err := write()
+	if _, isLoss := errors.AsType[*load.LossError](err); snapshot.Lineage == load.Restored && errors.Is(err, ingest.ErrDiverged) && !isLoss {
+		err = fmt.Errorf("%w, so the source was restored or replaced", err)
+	}
+	if err != nil {
+		return fmt.Errorf("load the snapshot: %w", err)
+	}
+	c.order.usersStored(snapshot.Auth)
+	c.logAuthWarnings(snapshot.Auth)
+	return nil
 }
 
 // replay takes a backlog from a snapshot. Users come before keys, so that the data is never less protected than at the source.

@@ -13,6 +13,7 @@ import (
 	"github.com/hawser-kv/hawser/internal/clock"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
@@ -51,6 +52,8 @@ type Config struct {
 	Date func(time.Time) time.Time
 	// Dates returns those of this cluster's revisions. The last one is the present.
 	Dates func(*background.Task) (clock.Marks, error)
+	// Placement returns the planner's view of this cluster.
+	Placement func(*background.Task) (*placementpb.PlacementStatus, error)
 	// ClientURLs returns those that the members advertise.
 	ClientURLs func() []string
 	Logger     *zap.Logger

@@ -86,7 +86,44 @@ func (s *Session) LoadWith(t *background.Task, write func(*load.Snapshot, load.O
 	if err != nil {
 		return err
 	}
-	defer snapshot.Close()                  // Only scratch space is at stake.
+	defer snapshot.Close() // Only scratch space is at stake.
+	if err := s.writeSnapshot(t, snapshot, write); err != nil {
+		return err
+	}
+	return s.finishLoad(t, snapshot)
+}
+
+// loadInParts is LoadWith for a snapshot that no disk holds. write reports whether its part was the last.
+func (s *Session) loadInParts(t *background.Task, write func(*load.Snapshot, load.Options) (complete bool, _ error)) error {
+	began := t.Now()
+	partBegan := began
+	defer func() { s.backoffs.load.worked(began, t.Now(), min(t.Now().Sub(partBegan), maxBackoff)) }()
+	for !s.ended() {
+		partBegan = t.Now()
+		if err := s.HoldForLoad(t); err != nil {
+			return err
+		}
+		snapshot, err := s.source.Stream(t)
+		if err != nil {
+			return fmt.Errorf("read the source: %w", err)
+		}
+		complete := false
+		err = s.writeSnapshot(t, snapshot, func(snapshot *load.Snapshot, opts load.Options) (err error) {
+			complete, err = write(snapshot, opts)
+			return err
+		})
+		if err := errors.Join(err, snapshot.Close()); err != nil {
+			return err
+		}
+		if complete {
+			return s.finishLoad(t, snapshot)
+		}
+	}
+	return ErrEnded
+}
+
+// writeSnapshot tells a snapshot how it relates to the copy, and passes it to write.
+func (s *Session) writeSnapshot(t *background.Task, snapshot *load.Snapshot, write func(*load.Snapshot, load.Options) error) (err error) {
 	if err := s.checkMarks(t); err != nil { // The snapshot may be from after a restore.
 		return err
 	}
@@ -96,11 +133,16 @@ func (s *Session) LoadWith(t *background.Task, write func(*load.Snapshot, load.O
 	if p := promotedFrom(s.identity, s.ClusterID); p.GetForced() {
 		snapshot.Skipped = load.Skipped{After: p.Revision, Through: p.BumpedTo}
 	}
-	opts := s.Load
-	opts.Progress = s.progress.setLoad
-	if err := write(snapshot, opts); err != nil {
-		return err
+	opts, pace := s.Load, loadPace{session: s}
+	opts.Progress = func(p load.Progress) {
+		s.progress.setLoad(p)
+		pace.wait(t, p)
 	}
+	return write(snapshot, opts)
+}
+
+// finishLoad commits that the copy has reached a snapshot.
+func (s *Session) finishLoad(t *background.Task, snapshot *load.Snapshot) error {
 	s.progress.setLoad(load.Progress{})
 	s.progress.setError(jobChanges, nil)
 	if err := s.update(t, func(d *Draft) error {

@@ -36,8 +36,10 @@ type Source interface {
 	// Hold keeps history for a follower while tenants compact (R17). It returns nil for etcd and for a tenant.
 	Hold(t *background.Task, r *adminpb.HoldRequest) (*adminpb.HoldResponse, error)
 
-	// Snapshot returns the whole state. The caller closes it.
+	// Snapshot returns the whole state. The caller closes it. scratch.ErrNoSpace may come from either cluster.
 	Snapshot(t *background.Task, opts load.Options) (*load.Snapshot, error)
+	// Stream is Snapshot for a load in parts, and needs no disk space. Only a whole Hawser cluster serves it.
+	Stream(t *background.Task) (*load.Snapshot, error)
 	// AuthSnapshot returns the users and roles. It may cost as much as Snapshot.
 	AuthSnapshot(t *background.Task, opts load.Options) (load.SnapshotAuth, error)
 	// Auth is linearizable.

@@ -16,6 +16,7 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy/router"
 )
@@ -30,6 +31,12 @@ func (f *Frontend) followConfig() follow.Config {
 		Leads:   f.leads,
 		Changed: f.changedBetween,
 		Dates:   f.revisionDates,
+		Placement: func(t *background.Task) (*placementpb.PlacementStatus, error) {
+			result, err := ingest.Repeat(t, func(done func(*placementpb.PlacementResult, error)) func() {
+				return f.Client.Placement(&placementpb.PlacementRequest{Permit: placementpb.Unchecked}, done)
+			})
+			return result.GetStatus(), err
+		},
 		ClientURLs: func() (urls []string) {
 			for _, n := range f.Members.List().GetNodes() {
 				urls = append(urls, n.ClientUrls...)

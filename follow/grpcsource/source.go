@@ -1,6 +1,7 @@
 package grpcsource
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,11 +17,13 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/backup/online"
 	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/follow/load"
 	"github.com/hawser-kv/hawser/follow/tenantmove"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/expbackoff"
+	"github.com/hawser-kv/hawser/internal/scratch"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/followwire"
@@ -261,6 +264,9 @@ func (s *source) Snapshot(t *background.Task, opts load.Options) (*load.Snapshot
 	}
 	opts.SkipVersionCheck = s.settings.SkipVersionCheck
 	snapshot, err := load.Receive(ctx, unlessIdle(stream.Recv, cancel, snapshotStartTimeout, bulkTimeout), opts)
+	if s.hawser && status.Code(err) == codes.ResourceExhausted && !hasText(err, rpctypes.ErrTooManyRequests) {
+		return nil, fmt.Errorf("%w at the source: %w", scratch.ErrNoSpace, s.explain(err))
+	}
 	if err != nil {
 		return nil, s.explain(err)
 	}
@@ -272,6 +278,27 @@ func (s *source) Snapshot(t *background.Task, opts load.Options) (*load.Snapshot
 		snapshot.Auth = load.SnapshotAuth{Revision: tenantAuth.Revision, At: snapshot.Revision}
 	}
 	return snapshot, nil
+}
+
+// Stream reads what a full backup would.
+func (s *source) Stream(t *background.Task) (*load.Snapshot, error) {
+	state, clusterID, err := online.Cluster{Conn: s.conn, Timeout: bulkTimeout}.Open(asFollower(t.Context()))
+	if err != nil {
+		return nil, s.explain(err)
+	}
+	if err := s.checkHeader(&pb.ResponseHeader{ClusterId: clusterID}); err != nil {
+		return nil, errors.Join(err, state.Close())
+	}
+	each := state.Each
+	state.Each = func(visit func(*mvcc.Version) error) error {
+		var own error
+		err := each(func(v *mvcc.Version) error {
+			own = visit(v)
+			return own
+		})
+		return cmp.Or(own, s.explain(err))
+	}
+	return load.Streamed(state, usersAt(state.Auth.Snapshot(), state.Revision)), nil
 }
 
 // unlessIdle cancels a stream whose first or next message does not come in time. Keep-alives notice only

@@ -49,10 +49,14 @@ func (m *member) backupUsers(ctx context.Context) (load.SnapshotAuth, error) {
 	if err := proto.Unmarshal(first.Header.Auth, state); err != nil {
 		return load.SnapshotAuth{}, err
 	}
+	return usersAt(state, first.Header.Revision), m.checkHeader(&pb.ResponseHeader{ClusterId: first.Header.ClusterId})
+}
+
+// usersAt returns what a follower copies of the auth state in a backup of a revision. It edits the state.
+func usersAt(state *placementpb.AuthSnapshot, revision int64) load.SnapshotAuth {
 	state.Configuration = nil
 	if len(state.Tenants) == 0 && state.Header != nil {
 		state.Header.LastTenant = 0 // The source's former tenants are not the follower's.
 	}
-	users := load.SnapshotAuth{State: state, Revision: state.GetHeader().GetRevision(), At: first.Header.Revision}
-	return users, m.checkHeader(&pb.ResponseHeader{ClusterId: first.Header.ClusterId})
+	return load.SnapshotAuth{State: state, Revision: state.GetHeader().GetRevision(), At: revision}
 }

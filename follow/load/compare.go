@@ -41,8 +41,10 @@ type comparison struct {
 
 	// tenants are the snapshot's.
 	tenants *placementpb.TenantSet
-	// newerBytes is the size of the snapshot's versions above applied, and sortedBytes that of the sorted records.
-	newerBytes, sortedBytes int64
+	// newer measures the snapshot's versions above applied. appliedBytes is the size of those that the plan covers, and
+	// sortedBytes that of the sorted records.
+	newer                     sizeEstimate
+	appliedBytes, sortedBytes int64
 	// spread counts the calls of anyRevision.
 	spread int64
 	// replaced has the follower's keys that the source has deleted or changed in its compacted revisions, or has lost.
@@ -52,38 +54,59 @@ type comparison struct {
 	outcounted bool
 }
 
+// run reads the snapshot once, and fills the plan. It sorts the keys, unless they come in order.
 func (c *comparison) run(t *background.Task, w Writer, opts Options) error {
+	if c.snapshot.ByKey != nil {
+		return opts.During(t.Context(), Comparing, c.snapshot.Bytes, func(step Step) error {
+			return c.joinAll(t, w, opts, func(visit func(*mvcc.Version) error) error { return c.shorten(c.snapshot.ByKey, step, visit) })
+		})
+	}
 	sorter := opts.newSorter()
 	defer sorter.Close() // Only scratch space is at stake.
 	if err := opts.During(t.Context(), Reading, c.snapshot.Bytes, func(step Step) error { return c.sortByKey(sorter, step) }); err != nil {
 		return err
 	}
+	return opts.During(t.Context(), Comparing, c.sortedBytes, func(step Step) error {
+		return c.joinAll(t, w, opts, func(visit func(*mvcc.Version) error) error {
+			var v mvcc.Version
+			return sorter.Each(func(key, row []byte) error {
+				if err := cmp.Or(v.DecodeRow(key, row), step(len(key)+len(row))); err != nil {
+					return err
+				}
+				return visit(&v)
+			})
+		})
+	})
+}
+
+// versions visits some versions, each of which is valid during its visit.
+type versions = func(visit func(*mvcc.Version) error) error
+
+// joinAll joins the follower's keys with the results of shorten, which come in key order and with a key's newest first.
+func (c *comparison) joinAll(t *background.Task, w Writer, opts Options, each versions) error {
 	local := tenancy.NewListing([]byte{0}, func(from []byte, _ int64) (*pb.RangeResponse, error) {
 		return localPage(t, w, from, opts.BatchLimit())
 	})
 	onlyLocal := func(kv *mvccpb.KeyValue) error { return c.join(kv, nil) }
-	var v mvcc.Version
 	var lastKey []byte
-	return opts.During(t.Context(), Comparing, c.sortedBytes, func(step Step) error {
-		err := sorter.Each(func(key, row []byte) error {
-			if err := cmp.Or(v.DecodeRow(key, row), step(len(key)+len(row))); err != nil {
-				return err
-			}
-			if bytes.Equal(v.Key, lastKey) {
-				return c.omit(&v) // The source's compaction has not removed it yet.
-			}
-			lastKey = append(lastKey[:0], v.Key...)
-			kv, err := local.Seek(v.Key, onlyLocal)
-			if err != nil {
-				return err
-			}
-			return c.join(kv, &v)
-		})
-		if err == nil {
-			_, err = local.Seek(nil, onlyLocal)
+	err := each(func(v *mvcc.Version) error {
+		switch order := bytes.Compare(v.Key, lastKey); {
+		case order < 0:
+			return errUnordered
+		case order == 0:
+			return c.omit(v) // The source's compaction has not removed it yet.
 		}
-		return err
+		lastKey = append(lastKey[:0], v.Key...)
+		kv, err := local.Seek(v.Key, onlyLocal)
+		if err != nil {
+			return err
+		}
+		return c.join(kv, v)
 	})
+	if err == nil {
+		_, err = local.Seek(nil, onlyLocal)
+	}
+	return err
 }
 
 // localPage reads about pageBytes of the follower's live keys.
@@ -100,28 +123,38 @@ func localPage(t *background.Task, w Writer, from []byte, pageBytes int) (*pb.Ra
 	})
 }
 
-// sortByKey sorts the versions up to the follower's revision or the compacted one, whichever is
-// higher, newest first within a key. A value is replaced by its hash if the follower must have it,
-// and dropped otherwise.
+// sortByKey sorts the results of shorten, newest first within a key.
 func (c *comparison) sortByKey(sorter *scratch.Sorter, step Step) error {
 	var key, row []byte
+	return c.shorten(c.snapshot.Versions, step, func(v *mvcc.Version) error {
+		key, row = v.AppendRow(key[:0], row[:0])
+		c.sortedBytes += int64(len(key) + len(row))
+		return sorter.Add(key, row)
+	})
+}
+
+// shorten measures all versions, and visits those up to the follower's revision or the compacted one, whichever is
+// higher. A value is replaced by its hash if the follower must have it, and dropped otherwise.
+func (c *comparison) shorten(each versions, step Step, visit func(*mvcc.Version) error) error {
+	var short mvcc.Version
 	var sum [sha256.Size]byte
-	return c.snapshot.Versions(func(v *mvcc.Version) error {
+	return each(func(v *mvcc.Version) error {
 		n := len(v.Key) + len(v.Value)
 		if v.Revision > c.applied {
-			c.newerBytes += int64(n)
+			c.newer.add(v)
+		}
+		if v.Revision > c.applied && v.Revision <= c.plan.through {
+			c.appliedBytes += int64(n)
 		}
 		if err := step(n); err != nil || v.Revision > max(c.applied, c.compacted.At(v.Key)) {
 			return err
 		}
-		short := *v
+		short = *v
 		if short.Value = nil; v.Revision <= c.applied && !v.Tombstone {
 			sum = sha256.Sum256(v.Value)
 			short.Value = sum[:]
 		}
-		key, row = short.AppendRow(key[:0], row[:0])
-		c.sortedBytes += int64(len(key) + len(row))
-		return sorter.Add(key, row)
+		return visit(&short)
 	})
 }
 

@@ -52,8 +52,13 @@ type Writer interface {
 // Load brings a follower to the state of a snapshot, from any earlier state of the same source or
 // from an interrupted Load. It compares all of the follower's keys with the snapshot before it
 // changes anything. Errors: ErrOldSnapshot, ErrDiverged, ErrLostWrites, *LossError,
-// scratch.ErrNoSpace, and those of w.
+// scratch.ErrNoSpace, and those of w and of opts.CheckSpace.
 func Load(t *background.Task, w Writer, s *Snapshot, opts Options) error {
+	return loadThrough(t, w, s, s.Revision, opts)
+}
+
+// loadThrough is Load, but stops at a revision. Below the snapshot's, it leaves the follower as an interruption would.
+func loadThrough(t *background.Task, w Writer, s *Snapshot, through int64, opts Options) error {
 	status, err := w.Read(t)
 	if err != nil {
 		return err
@@ -66,7 +71,7 @@ func Load(t *background.Task, w Writer, s *Snapshot, opts Options) error {
 	case interrupted && s.Compacted < until:
 		return fmt.Errorf("%w: it is compacted at %d, and the snapshot of the interrupted load at %d", ErrOldSnapshot, s.Compacted, until)
 	}
-	p := &plan{sorter: opts.newSorter()}
+	p := &plan{sorter: opts.newSorter(), through: through}
 	defer p.sorter.Close() // Only scratch space is at stake.
 	c := &comparison{snapshot: s, plan: p, applied: applied, interrupted: interrupted, compacted: mvcc.UniformThresholds(s.Compacted)}
 	c.tenants = placementpb.NewTenantSet(s.Auth.State.GetTenants())
@@ -81,6 +86,15 @@ func Load(t *background.Task, w Writer, s *Snapshot, opts Options) error {
 	}
 	if restored := s.Lineage == Restored || s.Lineage == Unsuspected && c.outcounted; restored && c.replaced.Keys > 0 {
 		return &c.replaced
+	}
+	if needed := c.newer.compressedBytes(); needed > 0 && opts.CheckSpace != nil {
+		if err := opts.CheckSpace(needed); err != nil {
+			return err
+		}
+	}
+	complete := through == s.Revision
+	if !complete && through <= applied {
+		return nil
 	}
 
 	// Users come first, so that the data is never less protected than at the source.
@@ -99,7 +113,7 @@ func Load(t *background.Task, w Writer, s *Snapshot, opts Options) error {
 			return err
 		}
 	}
-	if err := opts.During(t.Context(), Applying, c.newerBytes, func(step Step) error { return replay(t, w, s, p, opts.BatchLimit(), step) }); err != nil {
+	if err := opts.During(t.Context(), Applying, c.appliedBytes, func(step Step) error { return replay(t, w, s, p, opts.BatchLimit(), step) }); err != nil || !complete {
 		return opts.Explain(err)
 	}
 	if err := dropEndedLeases(t, w, s.Leases); err != nil {

@@ -44,10 +44,16 @@ func (e *edit) version(sub uint32) mvcc.Version {
 // plan sorts edits by revision, phase and sub-revision, then tombstones first, and then by key.
 type plan struct {
 	sorter *scratch.Sorter
-	record []byte
+	// through is the last revision that is to be applied.
+	through int64
+	record  []byte
 }
 
+// add keeps an edit, unless a later part of the load makes it.
 func (p *plan) add(e edit) error {
+	if e.Revision > p.through {
+		return nil
+	}
 	r := append(binary.BigEndian.AppendUint64(p.record[:0], uint64(e.Revision)), byte(e.phase))
 	r = append(binary.BigEndian.AppendUint32(r, e.Sub), 0)
 	if e.placeholder {

@@ -104,11 +104,16 @@ func open(ctx context.Context, file *scratch.File, size int64, opts Options) (_ 
 		return nil, err
 	}
 	s := &Snapshot{
-		Revision: state.Revision, Compacted: state.Compacted, Floors: state.Floors, Versions: r.Versions, LastBump: r.LastBump, Bytes: size, file: file,
+		Revision: state.Revision, Compacted: state.Compacted, Floors: state.Floors, Versions: r.Versions, LastBump: r.LastBump, Bytes: size, release: file.Close,
 		Auth: SnapshotAuth{State: users.Snapshot(), Revision: state.Auth.Revision, At: state.Revision, Warnings: warnings},
 	}
-	for _, l := range state.Leases {
-		s.Leases = append(s.Leases, ingest.Lease{ID: l.ID, TTL: max(l.TTL, 1), Tenant: l.Tenant})
-	}
+	s.Leases = leasesOf(state.Leases)
 	return s, nil
+}
+
+func leasesOf(stored []etcdfile.Lease) (leases []ingest.Lease) {
+	for _, l := range stored {
+		leases = append(leases, ingest.Lease{ID: l.ID, TTL: max(l.TTL, 1), Tenant: l.Tenant})
+	}
+	return leases
 }

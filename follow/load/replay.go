@@ -15,7 +15,7 @@ import (
 // VersionWeight approximates the size of a version or an event besides its key and value.
 const VersionWeight = 256
 
-// replay applies the snapshot's versions above the follower's revision, as the plan edits them.
+// replay applies the snapshot's versions above the follower's revision and up to the plan's, as that edits them.
 func replay(t *background.Task, w Writer, s *Snapshot, p *plan, batchBytes int, step Step) error {
 	pull, stop := iter.Pull2(p.edits())
 	defer stop()
@@ -35,8 +35,8 @@ func replay(t *background.Task, w Writer, s *Snapshot, p *plan, batchBytes int, 
 	if err == nil {
 		err = r.addBelow(math.MaxInt64)
 	}
-	if err == nil && s.Revision > applied {
-		err = r.flush(s.Revision)
+	if err == nil && p.through > applied {
+		err = r.flush(p.through)
 	}
 	return err
 }

@@ -21,6 +21,9 @@ type Snapshot struct {
 	// Versions visits all versions by revision and sub-revision, and may be called again. A version
 	// is valid during its visit.
 	Versions func(visit func(*mvcc.Version) error) error
+	// ByKey takes the place of Versions and LastBump in a snapshot that no disk holds, for LoadPart. It visits all versions
+	// once, in key order and with a key's newest first. Leases is set when it returns.
+	ByKey func(visit func(*mvcc.Version) error) error
 	// LastBump returns the revision of the last bump by etcd's restore, or 0. It reads the whole snapshot.
 	LastBump func() (int64, error)
 	// Bytes estimates the size of the keys and values, for progress reports.
@@ -30,7 +33,8 @@ type Snapshot struct {
 	// Lineage is set by the caller too.
 	Lineage Lineage
 
-	file *scratch.File
+	// release may be nil.
+	release func() error
 }
 
 // Lineage says whether the source has had the follower's changes. A compaction hides the difference between a change
@@ -46,13 +50,13 @@ const (
 	Accepted
 )
 
-// Close frees the snapshot's scratch space.
+// Close frees the snapshot's scratch space, or ends its stream.
 func (s *Snapshot) Close() error {
-	file := s.file
-	if s.file = nil; file == nil {
+	release := s.release
+	if s.release = nil; release == nil {
 		return nil
 	}
-	return file.Close()
+	return release()
 }
 
 // SnapshotAuth is the users and roles of a source.
@@ -82,6 +86,9 @@ type Options struct {
 	BatchBytes int
 	// SkipVersionCheck is that of etcdfile.ReadOptions.
 	SkipVersionCheck bool
+	// CheckSpace, unless nil, is told how much disk space one copy of the new versions needs at least, before any is
+	// written. Its error ends the load.
+	CheckSpace func(bytes int64) error
 	// Progress is called at the start and end of each stage and at least about once per MiB.
 	Progress func(Progress)
 }
@@ -95,6 +102,8 @@ func (o Options) ServerSpace() scratch.Space {
 // BatchLimit returns BatchBytes or its default.
 func (o Options) BatchLimit() int { return cmp.Or(o.BatchBytes, 4<<20) }
 
+func (o Options) sortLimit() int { return cmp.Or(o.SortBytes, scratch.DefaultSortBytes) }
+
 func (o Options) newSorter() *scratch.Sorter {
-	return scratch.NewSorter(o.ServerSpace(), cmp.Or(o.SortBytes, scratch.DefaultSortBytes))
+	return scratch.NewSorter(o.ServerSpace(), o.sortLimit())
 }

@@ -98,7 +98,7 @@ follow/load           backup backup/etcdfile follow/ingest !net !os !raft !grpc 
 follow                backup/etcdfile follow/errkind follow/ingest follow/load placement/auth proxy/standby !net !os !raft !grpc !pebble
 follow/tenantmove     backup follow follow/errkind follow/ingest follow/load placement/auth proxy/... !proxy !net !os !raft !grpc !pebble
 follow/preflight      backup/etcdfile follow proxy/standby !net !os !raft !grpc !pebble
-follow/grpcsource     follow/... proxy/standby !os !raft !pebble
+follow/grpcsource     backup/online follow/... proxy/standby !os !raft !pebble
 
 cmd/pki               cmd/config !raft !grpc !pebble
 cmd/tlsport           proxy/goaway range/peernet !raft !grpc !pebble

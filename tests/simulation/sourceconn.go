@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 	"github.com/hawser-kv/hawser/follow/load"
 	"github.com/hawser-kv/hawser/internal/background"
 	dates "github.com/hawser-kv/hawser/internal/clock"
+	"github.com/hawser-kv/hawser/internal/scratch"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proxy/standby"
@@ -180,7 +182,11 @@ func (c *sourceConn) Compacted(t *background.Task, known int64) (int64, error) {
 	return askSource(c, t, func() int64 { return max(known, c.compacted) })
 }
 
+// Snapshot of a Hawser sometimes lacks the space, so that the follower loads in parts.
 func (c *sourceConn) Snapshot(t *background.Task, _ load.Options) (*load.Snapshot, error) {
+	if c.hawser && !c.tenant && c.w.opt.Faults && c.w.rng.IntN(3) == 0 {
+		return nil, scratch.ErrNoSpace
+	}
 	return askSource(c, t, func() *load.Snapshot {
 		c.observer.snapshotTaken()
 		if c.stale != nil && c.w.opt.Faults && c.w.rng.IntN(4) == 0 {
@@ -189,6 +195,32 @@ func (c *sourceConn) Snapshot(t *background.Task, _ load.Options) (*load.Snapsho
 		}
 		return c.snapshot()
 	})
+}
+
+func (c *sourceConn) Stream(t *background.Task) (*load.Snapshot, error) {
+	return askSource(c, t, func() *load.Snapshot {
+		c.observer.snapshotTaken()
+		s := c.snapshot()
+		s.Versions, s.ByKey = nil, byKey(s.Versions)
+		return s
+	})
+}
+
+// byKey returns load.Snapshot.ByKey for load.Snapshot.Versions.
+func byKey(inOrder func(func(*mvcc.Version) error) error) func(func(*mvcc.Version) error) error {
+	return func(visit func(*mvcc.Version) error) error {
+		var all []mvcc.Version
+		err := inOrder(func(v *mvcc.Version) error {
+			all = append(all, *v)
+			return nil
+		})
+		slices.Reverse(all)
+		slices.SortStableFunc(all, func(a, b mvcc.Version) int { return bytes.Compare(a.Key, b.Key) })
+		for i := 0; i < len(all) && err == nil; i++ {
+			err = visit(&all[i])
+		}
+		return err
+	}
 }
 
 // Size makes revisions seem so large that a backlog of a few dozen comes from a snapshot.

@@ -137,13 +137,18 @@ func (s *store) copying(what string, mostMiB int, step func()) *adminpb.ClusterS
 	return st
 }
 
-// wantEven checks that there are no more ranges than members, and that each member has its share by the size of its volume.
-// The planner leaves 8% or 32 MiB alone.
+// wantEven is wantShares, and checks that there are no more ranges than members.
 func (s *store) wantEven(st *adminpb.ClusterStatusResponse, volume func(name string) int) {
 	s.t.Helper()
 	if int(st.Ranges) > len(st.Nodes) {
 		s.t.Errorf("%d members have %d ranges", len(st.Nodes), st.Ranges)
 	}
+	s.wantShares(st, volume)
+}
+
+// wantShares checks that each member has its share by the size of its volume. The planner leaves 8% or 32 MiB alone.
+func (s *store) wantShares(st *adminpb.ClusterStatusResponse, volume func(name string) int) {
+	s.t.Helper()
 	var bytes, volumes float64
 	for _, n := range st.Nodes {
 		bytes += float64(n.GetBytes())

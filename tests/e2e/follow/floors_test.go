@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/metadata"
@@ -27,17 +28,20 @@ type tenantPair struct {
 	root, a, b      *clientv3.Client
 }
 
-func newTenantPair(t *testing.T) *tenantPair {
+func newTenantPair(t *testing.T) *tenantPair { return newTenantPairOn(t, nil) }
+
+// newTenantPairOn gives the source a disk. nil is the real one.
+func newTenantPairOn(t *testing.T, sourceDisk vfs.FS) *tenantPair {
 	if testing.Short() {
 		t.Skip("the removal of held history follows a request timeout later")
 	}
 	p := &tenantPair{serving: newServing(t)}
-	start := func() *node.Node {
-		n := testcluster.StartCluster(p, 1, testcluster.Options{Configure: func(c *config.Config) { c.BcryptCost = 4 }}).Nodes[0].Inside()
+	start := func(disk vfs.FS) *node.Node {
+		n := testcluster.StartCluster(p, 1, testcluster.Options{FS: disk, Configure: func(c *config.Config) { c.BcryptCost = 4 }}).Nodes[0].Inside()
 		p.await("the first cut", func() bool { return n.Core().Version.Known() })
 		return n
 	}
-	p.source, p.standby = start(), start()
+	p.source, p.standby = start(sourceDisk), start(nil)
 	c := p.dial(p.source.ClientAddr())
 	for _, user := range []string{"root", "a", "b"} {
 		p.must(c.UserAdd(p.ctx, user, "secret"))
@@ -184,7 +188,11 @@ func loadPastAnImport(p *tenantPair, remove bool) {
 }
 
 func TestALoadKeepsTheHistoryThatNobodyCompacted(t *testing.T) {
-	p := newTenantPair(t)
+	t.Run("from a snapshot", func(t *testing.T) { loadBesideFloors(newTenantPair(t)) })
+	t.Run("in parts", func(t *testing.T) { loadBesideFloors(newTenantPairOn(t, testcluster.WithoutScratchSpace())) })
+}
+
+func loadBesideFloors(p *tenantPair) {
 	conn := p.root.ActiveConnection()
 	p.link.setDown(true)
 	p.must(adminpb.NewAdminClient(conn).SetSettings(p.ctx, &adminpb.SetSettingsRequest{Settings: &adminpb.ClusterSettings{BackupHoldMs: new(uint64(200))}}))
@@ -202,7 +210,7 @@ func TestALoadKeepsTheHistoryThatNobodyCompacted(t *testing.T) {
 	p.link.setDown(false)
 	p.awaitCopy(p.put(p.b))
 	if p.loadedTo() != floor {
-		t.Fatalf("the standby has loaded up to %d, want %d", p.loadedTo(), floor)
+		p.Fatalf("the standby has loaded up to %d, want %d", p.loadedTo(), floor)
 	}
 	root := p.as("root", p.standby)
 	p.wantRead(root, "key", outside, nil)
@@ -214,11 +222,11 @@ func TestALoadKeepsTheHistoryThatNobodyCompacted(t *testing.T) {
 	// A standby of this standby ignores floors, but must get no placeholder.
 	copying := metadata.AppendToOutgoingContext(p.ctx, followwire.FollowerHeader, "1")
 	if r := <-root.Watch(copying, "", clientv3.WithPrefix(), clientv3.WithRev(outside)); r.CompactRevision != floor {
-		t.Errorf("a follower's watch from below the load gets %v, %v", r.Events, r.Err())
+		p.Errorf("a follower's watch from below the load gets %v, %v", r.Events, r.Err())
 	}
 	p.promote(root, false)
 	if got := <-root.Watch(p.ctx, "key", clientv3.WithRev(outside)); got.Err() != nil || got.Events[0].Kv.ModRevision != outside {
-		t.Errorf("a watch from revision %d gets %v, %v", outside, got.Events, got.Err())
+		p.Errorf("a watch from revision %d gets %v, %v", outside, got.Events, got.Err())
 	}
 	snapshot, err := root.Snapshot(p.ctx)
 	p.must(snapshot, err)
