@@ -123,6 +123,9 @@ func factsOf(s *meta.State) (facts []fact) {
 		add("moving tenant", tenant)
 		facts = append(facts, fact{"move", s.Moves[tenant], true})
 	}
+	for _, proxy := range s.Proxies {
+		add("proxy", proxy)
+	}
 	add("floors", fmt.Sprint(map[uint64]int64(s.Floors())))
 	add("holds", s.Holds)
 	add("recoveries", s.Recoveries)

@@ -4,6 +4,10 @@ import (
 	"context"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/metadata"
+
+	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 // clusterServer is etcd's Cluster service: members.go has the calls that change the members.
@@ -27,5 +31,18 @@ func (s *clusterServer) MemberList(ctx context.Context, r *pb.MemberListRequest)
 	if _, err := s.Guard.Known(ctx); err != nil {
 		return nil, ToGRPC(err)
 	}
+	if s.Proxies != nil && len(metadata.ValueFromIncomingContext(ctx, adminpb.MembersHeader)) == 0 {
+		return &pb.MemberListResponse{Header: s.header(), Members: proxiesAsMembers(s.Proxies())}, nil
+	}
 	return &pb.MemberListResponse{Header: s.header(), Members: etcdMembers(members)}, nil
+}
+
+// proxiesAsMembers returns the proxies that run and advertise URLs. Each has a name, without which clientv3 would skip it.
+func proxiesAsMembers(proxies placementpb.ProxyList) (members []*pb.Member) {
+	for _, p := range proxies {
+		if !p.Stopped && len(p.ClientUrls) > 0 {
+			members = append(members, &pb.Member{ID: p.Id, Name: p.Name, ClientURLs: p.ClientUrls})
+		}
+	}
+	return members
 }

@@ -123,7 +123,7 @@ type Role interface {
 	Watch(stream context.Context) context.Context
 }
 
-// Config is what a Server is made of. Everything is required but the settings and Embedded.
+// Config is what a Server is made of. Everything is required but the settings, Proxies and Embedded.
 type Config struct {
 	// ClusterID and MemberID go into every response header.
 	ClusterID, MemberID uint64
@@ -164,6 +164,8 @@ type Config struct {
 	Ready <-chan struct{}
 	// Debug serves /debug/ on the HTTP endpoints.
 	Debug http.Handler
+	// Proxies, unless nil, returns the standalone proxies for MemberList to show in place of the members.
+	Proxies func() placementpb.ProxyList
 	// Embedded, unless nil, is served for the program that embeds the server.
 	Embedded *inprocess.Endpoint
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/capacity/monitor"
 	"github.com/hawser-kv/hawser/internal/capacity/workbudget"
+	"github.com/hawser-kv/hawser/internal/usage"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -40,7 +41,7 @@ func (b *backend) config(change ...func(*Config)) *Config {
 	c := &Config{
 		ClusterID: clusterID, MemberID: memberID, Version: "v0-test",
 		Router: b.router, Guard: fakeauth.NewGuard(fakeauth.Off{}, fakeauth.Names{}, false), Passwords: passwords,
-		Role: standby.New(standby.Config{}), Limiter: new(admission.UserLimiter), Inspector: inspect.New(inspect.Config{}),
+		Role: standby.New(standby.Config{}), Limiter: new(admission.UserLimiter), Inspector: loneInspector(),
 		AddOns: noAddOns, Metrics: NewMetrics(), Logger: zap.NewNop(), Ready: ready, Debug: http.NotFoundHandler(),
 		Storage: fakeStorage{backend: b}, Cluster: &fakeCluster{}, ClusterVersion: unknownVersion{}, Meta: b, Alarms: &b.alarms, Policy: noPolicy{},
 		Members: &fakeMembers{known: []*placementpb.Node{
@@ -122,6 +123,14 @@ func newWatchServer(cfg watchConfig) *watchServer {
 		Role: standby.New(standby.Config{}), Limiter: new(admission.UserLimiter), Inspector: &inspect.Inspector{Sampler: inspect.NewSampler(time.Now())},
 	}
 	return &watchServer{wrap: noAddOns(c).Watch, refusals: newRefusalLog(c), Config: c}
+}
+
+// loneInspector is that of a server which knows no other.
+func loneInspector() *inspect.Inspector {
+	return inspect.New(inspect.Config{
+		Meters: new(usage.Cluster), Members: func() []*placementpb.Node { return nil },
+		Proxies: func() placementpb.ProxyList { return nil }, Revision: func() int64 { return 1 },
+	})
 }
 
 // fakeStorage is a backend's data, which is never behind.

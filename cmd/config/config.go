@@ -154,6 +154,10 @@ type Config struct {
 	// AllowAnonymous lets a standalone proxy serve clients without the certificate that the members demand, and
 	// `recover serve` serve a directory to callers without a peer's.
 	AllowAnonymous bool
+	// AllowLessProtection lets a standalone proxy lack another protection of the members.
+	AllowLessProtection bool
+	// Given names the options that the operator has set for a standalone proxy, perhaps to their defaults.
+	Given []string
 	// SnapshotRateBytes bounds the bytes a second of all snapshots that this node sends. 0 leaves that to the node.
 	SnapshotRateBytes int64
 

@@ -7,6 +7,7 @@ import (
 	"io"
 	"math"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -31,7 +32,7 @@ var errExpansion = errors.New("too large with its aliases expanded; check for an
 // etcd, an empty value counts as unset, keys match in any case, the last of two equal keys
 // wins, and only the first document is used.
 func parseFile(l *loader, path string, content []byte) {
-	f := &fileReader{budget: maxExpandedBytes, values: map[string]fileValue{}}
+	f := &fileReader{budget: maxExpandedBytes, values: map[string]fileValue{}, forProxy: l.forProxy}
 	if err := f.read(content); err != nil {
 		l.problems = append(l.problems, fmt.Errorf("config file %s: %w", path, err))
 		return
@@ -64,7 +65,13 @@ func CheckFile(path string, content []byte) error {
 	parseFile(l, path, content)
 	l.config.EnsureDefaults()
 	l.problems = append(append(l.problems, l.bootstrapProblems...), l.config.Validate(), l.config.validateBootstrap())
-	for _, warning := range append(l.warnings, l.config.Warnings()...) {
+	l.warnings = append(l.warnings, l.config.Warnings()...)
+	return l.problemsAndWarnings()
+}
+
+// problemsAndWarnings returns both as one error.
+func (l *loader) problemsAndWarnings() error {
+	for _, warning := range l.warnings {
 		l.problems = append(l.problems, errors.New(strings.Replace(warning, " is ignored;", ";", 1)))
 	}
 	_, _, err := l.result()
@@ -102,6 +109,7 @@ func asksForSomething(text string) bool {
 
 // fileReader flattens a YAML file into values by flag name.
 type fileReader struct {
+	forProxy bool
 	budget   int // bytes left of maxExpandedBytes
 	values   map[string]fileValue
 	ignored  []ignoredKey
@@ -212,7 +220,8 @@ func (f *fileReader) entry(path, key string, line int, value *yaml.Node) error {
 		return f.section(value, inner)
 	}
 	name, known := flagOfKey(path, key)
-	if !known {
+	isProxyOnly := slices.ContainsFunc(defaults.proxyOnlyOptions(), func(o option) bool { return o.name == name })
+	if !known && !(f.forProxy && isProxyOnly) {
 		f.unknown(path, key, line, value)
 		return nil
 	}

@@ -30,6 +30,8 @@ func (s setting) label(name string) string {
 
 // loader collects values, warnings and problems from one source.
 type loader struct {
+	// forProxy: the source is that of a standalone proxy.
+	forProxy bool
 	config   Config
 	warnings []string
 	problems []error
@@ -77,15 +79,31 @@ func (l *loader) apply(lookup func(name string, k kind) (setting, bool)) {
 			l.foreign(o, s.label(o.name), s.text)
 		}
 	}
-	for _, o := range l.config.options() {
+	options := l.config.options()
+	if l.forProxy {
+		options = append(options, l.config.proxyOnlyOptions()...)
+	}
+	for _, o := range options {
 		if s, ok := lookup(o.name, o.kind); ok {
 			l.checkLineEnding(s)
+			l.noteGiven(o.name, s)
 			if err := l.set(o, s.label(o.name), s.text); err != nil {
 				l.problems = append(l.problems, fmt.Errorf("%s: %w", s.label(o.name), err))
 			}
 		}
 	}
 	l.deriveBootstrapDefaults()
+}
+
+// noteGiven records a setting of a proxy, or rejects it if only a member has it.
+func (l *loader) noteGiven(name string, s setting) {
+	switch {
+	case !l.forProxy || s.text == "":
+	case AppliesToProxy(name):
+		l.config.Given = append(l.config.Given, name)
+	default:
+		l.problems = append(l.problems, notForProxy(s.source))
+	}
 }
 
 // set gives an option its text. An empty text means the default.
@@ -153,7 +171,7 @@ func (l *loader) deriveBootstrapDefaults() {
 // nothing. etcd accepts that in a file, but not on the command line.
 func (l *loader) advertiseLocalhost() {
 	c := &l.config
-	if u := firstWildcard(c.ListenClientURLs); u != nil && len(c.AdvertiseClientURLs) == 0 {
+	if u := firstWildcard(c.ListenClientURLs); u != nil && len(c.AdvertiseClientURLs) == 0 && !l.forProxy {
 		c.AdvertiseClientURLs = []url.URL{{Scheme: u.Scheme, Host: net.JoinHostPort("localhost", u.Port())}}
 		l.warnf("advertise-client-urls is not set; using %s, which clients on other machines cannot reach", formatURLs(c.AdvertiseClientURLs))
 	}

@@ -4,18 +4,22 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/spf13/pflag"
+
+	"github.com/hawser-kv/hawser/internal/risk"
 )
 
-const joinUsage = "peer URLs of one or more members, such as http://10.0.0.1:2380; required"
+// proxyUsage has the help of the options that mean something else for a proxy.
+var proxyUsage = map[string]string{
+	"config-file":           configFileUsage,
+	"join":                  "peer URLs of one or more members, such as http://10.0.0.1:2380; required",
+	"name":                  "name under which the cluster knows this proxy, also while it is stopped (default: HOST:PORT, until it stops)",
+	"advertise-client-urls": "URLs at which clients reach this proxy; its member list then has the proxies instead of the members",
+}
 
-// allowAnonymous is the one flag that only a proxy has.
-const allowAnonymous = "allow-anonymous"
-
-// proxyOptions are the options that a standalone proxy shares with a member, beside those of the
+// proxyOptions are the options that a standalone proxy shares with a member, beside those of proxyUsage and of the
 // groups in proxyGroups.
 var proxyOptions = []string{
 	"listen-client-urls", "listen-client-http-urls", "socket-reuse-port", "socket-reuse-address",
@@ -24,6 +28,7 @@ var proxyOptions = []string{
 
 var proxyGroups = slices.Concat(
 	defaults.requestOptions(), defaults.tlsOptions(), defaults.accessOptions(), defaults.monitoringOptions(), defaults.auditOptions(), defaults.tracingOptions(),
+	defaults.proxyOnlyOptions(),
 )
 
 // memberOnlyOptions are in those groups, but concern a peer port or replicas.
@@ -32,36 +37,54 @@ var memberOnlyOptions = []string{
 	"corrupt-check-time",
 }
 
-func appliesToProxy(name string) bool {
-	inGroup := slices.ContainsFunc(proxyGroups, func(o option) bool { return o.name == name })
-	return slices.Contains(proxyOptions, name) || inGroup && !slices.Contains(memberOnlyOptions, name)
+// identityOptions say which server this is. A proxy ignores their variables, which may be those of a member.
+var identityOptions = []string{"config-file", "name", "advertise-client-urls"}
+
+// proxyOnlyOptions are those that a member lacks.
+func (c *Config) proxyOnlyOptions() []option {
+	return []option{
+		boolOption(string(risk.AllowAnonymous), "serve clients without a certificate although the members demand one", &c.AllowAnonymous),
+		boolOption(string(risk.AllowLessProtection), "serve although the members have a protection that this proxy lacks, such as an audit log", &c.AllowLessProtection),
+	}
 }
 
-// ProxySource reads the configuration of a standalone proxy from flags and ETCD_* variables.
+// AppliesToProxy reports whether a standalone proxy has an option.
+func AppliesToProxy(name string) bool {
+	inGroup := slices.ContainsFunc(proxyGroups, func(o option) bool { return o.name == name })
+	return proxyUsage[name] != "" || slices.Contains(proxyOptions, name) || inGroup && !slices.Contains(memberOnlyOptions, name)
+}
+
+// ProxySource reads the configuration of a standalone proxy from flags and ETCD_* variables, or from a file.
 type ProxySource struct{ source *Source }
 
 // NewProxySource declares a proxy's options in fs. Those of members are hidden, and Load rejects them.
 func NewProxySource(fs *pflag.FlagSet) *ProxySource {
 	s := NewSource(fs)
+	for _, o := range defaults.proxyOnlyOptions() {
+		s.declare(o.name, o.usage, &textValue{kind: o.kind})
+	}
 	fs.VisitAll(func(f *pflag.Flag) {
-		o, known := findOption(f.Name)
-		if f.Hidden = !known || !appliesToProxy(f.Name); !f.Hidden && o.get() != "false" {
+		f.Hidden = !AppliesToProxy(f.Name)
+		o, isMembers := findOption(f.Name)
+		switch {
+		case proxyUsage[f.Name] != "":
+			f.Usage = proxyUsage[f.Name]
+		case IsShared(f.Name):
+			f.Usage = strings.TrimSuffix(f.Usage, " (default: Go's)") + " (default: the members')"
+		case isMembers && !f.Hidden && o.get() != "false":
 			f.DefValue = o.get()
 		}
 	})
-	join := fs.Lookup("join")
-	join.Hidden, join.Usage = false, joinUsage
-	fs.Bool(allowAnonymous, false, "serve clients without a certificate although the members demand one")
 	return &ProxySource{source: s}
 }
 
-// Load is as Source.Load. A member's option is an error as a flag. As a variable it is ignored
+// Load is as Source.Load. A member's option is an error as a flag or in a file. As a variable it is ignored
 // with a warning, so that a proxy can share the environment of a member.
 func (p *ProxySource) Load(environ []string) (Config, []string, error) {
-	s, l := p.source, &loader{}
+	s, l := p.source, &loader{forProxy: true}
 	s.fs.Visit(func(f *pflag.Flag) {
 		if f.Hidden {
-			l.problems = append(l.problems, fmt.Errorf("--%s does not apply to a proxy, which has no data, peer port or config file; remove it", f.Name))
+			l.problems = append(l.problems, notForProxy("--"+f.Name))
 		}
 	})
 	env := make(map[string]string)
@@ -71,7 +94,7 @@ func (p *ProxySource) Load(environ []string) (Config, []string, error) {
 		suffix, ours := strings.CutPrefix(name, envPrefix)
 		switch f := s.fs.Lookup(strings.ToLower(strings.ReplaceAll(suffix, "_", "-"))); {
 		case !ours:
-		case f != nil && f.Hidden:
+		case f != nil && (f.Hidden || slices.Contains(identityOptions, f.Name)):
 			ignored = append(ignored, name)
 		default:
 			env[name] = value
@@ -80,36 +103,44 @@ func (p *ProxySource) Load(environ []string) (Config, []string, error) {
 	if slices.Sort(ignored); len(ignored) > 0 {
 		l.warnf("ignored by a proxy: %s", strings.Join(ignored, ", "))
 	}
-	if err := p.loadAllowAnonymous(&l.config, env); err != nil {
-		l.problems = append(l.problems, err)
-	}
 	if len(l.problems) > 0 {
 		return l.result()
 	}
-	s.loadFlagsAndEnvironment(l, env)
-	c, join := &l.config, l.config.Join
-	if len(join) == 0 && len(l.problems) == 0 {
-		l.problems = append(l.problems, errors.New("--join is required: give the peer URLs of one or more members, such as http://10.0.0.1:2380"))
+	if s.configFile != "" {
+		s.loadFile(l, s.configFile, env)
+	} else {
+		s.loadFlagsAndEnvironment(l, env)
 	}
-	c.Join = nil                                                       // Validate would take it for that of a member, with a peer port.
-	c.AdvertiseClientURLs = slices.Clone(defaults.AdvertiseClientURLs) // never published, but Validate wants some
-	c.EnsureDefaults()
-	l.problems = append(l.problems, c.Validate())
-	c.Name, c.DataDir, c.Join = "proxy", "", join
-	l.warnings = append(l.warnings, c.Warnings()...)
+	l.completeProxy()
 	return l.result()
 }
 
-// loadAllowAnonymous takes --allow-anonymous, or else its variable out of env.
-func (p *ProxySource) loadAllowAnonymous(c *Config, env map[string]string) (err error) {
-	variable := variableOf(allowAnonymous)
-	text := env[variable]
-	delete(env, variable)
-	if flag := p.source.fs.Lookup(allowAnonymous); flag.Changed || text == "" {
-		text = flag.Value.String()
+// CheckProxyFile is CheckFile for a standalone proxy.
+func CheckProxyFile(path string, content []byte) error {
+	l := &loader{forProxy: true}
+	parseFile(l, path, content)
+	l.completeProxy()
+	return l.problemsAndWarnings()
+}
+
+func notForProxy(setting string) error {
+	return fmt.Errorf("%s does not apply to a proxy, which has no data or peer port; remove it", setting)
+}
+
+// completeProxy validates what was read, and fills in the defaults. The name and the advertised URLs have none.
+func (l *loader) completeProxy() {
+	c := &l.config
+	name, advertised, join := c.Name, c.AdvertiseClientURLs, c.Join
+	if len(join) == 0 && len(l.problems) == 0 {
+		l.problems = append(l.problems, errors.New("--join is required: give the peer URLs of one or more members, such as http://10.0.0.1:2380"))
 	}
-	if c.AllowAnonymous, err = strconv.ParseBool(text); err != nil {
-		return fmt.Errorf("%s=%q: must be true or false", variable, text)
+	if u := firstWildcard(advertised); u != nil {
+		l.problems = append(l.problems, fmt.Errorf("--advertise-client-urls: clients cannot connect to %s; name an address of this machine", u))
 	}
-	return nil
+	c.Join = nil                                                       // Validate would take it for that of a member, with a peer port.
+	c.AdvertiseClientURLs = slices.Clone(defaults.AdvertiseClientURLs) // Validate wants some.
+	c.EnsureDefaults()
+	l.problems = append(l.problems, c.Validate())
+	c.Name, c.AdvertiseClientURLs, c.Join, c.DataDir = name, advertised, join, ""
+	l.warnings = append(l.warnings, c.Warnings()...)
 }

@@ -172,7 +172,7 @@ func (s *Source) loadFile(l *loader, path string, env map[string]string) {
 		return
 	}
 	parseFile(l, path, content)
-	ignored := &loader{}
+	ignored := &loader{forProxy: l.forProxy}
 	s.loadFlagsAndEnvironment(ignored, env)
 	for _, name := range droppedProtections(ignored.config, l.config) {
 		source := "--" + name

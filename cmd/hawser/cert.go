@@ -128,7 +128,8 @@ func (c *certs) issueCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "issue NAME", Short: "Issue the certificate of a client, or those of a proxy", Args: cobra.ExactArgs(1),
 		Long: `Write NAME.crt and NAME.key, which log in as the user NAME, to the operator's directory.
-With --hosts, write a directory NAME with all TLS files of a proxy instead. "hawser init" adds a node.`,
+With --hosts, write a directory NAME with all TLS files of a proxy instead. "hawser init" adds a node,
+or a proxy with its configuration.`,
 	}
 	hosts := cmd.Flags().StringSlice("hosts", nil, "IP addresses and DNS names of a proxy")
 	anonymous := cmd.Flags().Bool("anonymous", false, "leave out the common name, for a browser, a JSON client or a reverse proxy")

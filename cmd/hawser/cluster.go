@@ -59,7 +59,8 @@ func (st clusterStatus) json() object {
 		with("warnings", each(st.Warnings, warning)).
 		with("tls_files", tlsFilesJSON(st.Tls)).
 		and(st, "zone_failures_survived,null").
-		with("rules", each(st.Rules, ruleStatusJSON))
+		with("rules", each(st.Rules, ruleStatusJSON)).
+		with("proxies", each(st.Proxies, proxyJSON))
 }
 
 func nodeStatusJSON(n *adminpb.NodeStatus) object {
@@ -188,6 +189,9 @@ func (st clusterStatus) printText(out *output, all bool) {
 		voters := each(st.MetaVoters, func(id uint64) string { return printable(nodeName(id, names)) })
 		summary = slices.Insert(summary, 1, []string{"Meta voters", strings.Join(voters, ", ")})
 	}
+	if len(st.Proxies) > 0 {
+		summary = append(summary, []string{"Proxies", proxiesText(st.Proxies)})
+	}
 	if len(st.Rules) > 0 && st.Bytes != nil { // Without sizes, the rules have no figures either.
 		summary = append(summary, []string{"Rules", rulesText(st.Rules)})
 	}
@@ -205,6 +209,9 @@ func (st clusterStatus) printText(out *output, all bool) {
 	out.line("")
 	out.table([]string{"NODE", "ZONE", "STATUS", "ROLE", "REPLICAS", "LEADERS", "DATA", "WRITES/S", "DISK USED", "DISK FREE"},
 		each(listed, func(n *adminpb.NodeStatus) []string { return nodeStatusRow(n, names) }))
+	if all || len(st.Proxies) <= maxListedProxies {
+		printProxies(out, st.Proxies)
+	}
 	if len(st.Problems) > 0 {
 		out.line("\nProblems:")
 	}

@@ -17,22 +17,26 @@ import (
 func initCommand(a *app) *cobra.Command {
 	var plan pki.Plan
 	cmd := &cobra.Command{
-		Use:   "init DIR NAME=HOST[:PORT][,HOST...]...",
-		Short: "Write the certificates and configuration of a secure cluster, or of further nodes",
+		Use:   "init DIR [NAME=HOST[:PORT][,HOST...]]...",
+		Short: "Write the certificates and configuration of a secure cluster, or of further nodes and proxies",
 		Long: `Write a directory for each node, and one for the operator. The nodes get TLS, authentication,
 the audit log and a key for encrypted backups. Run it again with a new name to add a node; no
 certificate or key is overwritten.
 
 A node serves clients at PORT (default 2379), peers at the next port, and metrics at the one after.
-Further hosts, such as a load balancer or a wildcard, are added to its certificates.`,
-		Example: "  hawser init production n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3",
-		Args:    cobra.MinimumNArgs(2),
+Further hosts, such as a load balancer or a wildcard, are added to its certificates. A standalone
+proxy is written like a node, after --proxy.`,
+		Example: "  hawser init production n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3\n  hawser init production --proxy p1=10.0.0.11 --proxy p2=10.0.0.12",
+		Args:    cobra.MinimumNArgs(1),
 	}
 	settings := cmd.Flags().StringArray("set", nil, "KEY=VALUE for the configuration files, or KEY= to leave one out; may be repeated")
 	labels := cmd.Flags().StringArray("label", nil, "[NAME:]KEY=VALUE, a label of one node or of all that are named here; may be repeated")
+	proxies := cmd.Flags().StringArray("proxy", nil, "NAME=HOST[:PORT][,HOST...] of a standalone proxy; may be repeated")
 	addCAFlags(cmd, &plan.CAs)
 	addValidityFlag(cmd, &plan.Validity)
-	cmd.RunE = func(_ *cobra.Command, args []string) error { return a.initialize(plan, *settings, *labels, args) }
+	cmd.RunE = func(_ *cobra.Command, args []string) error {
+		return a.initialize(plan, *settings, *labels, *proxies, args)
+	}
 	return cmd
 }
 
@@ -68,10 +72,20 @@ func addValidityFlag(cmd *cobra.Command, validity *time.Duration) {
 }
 
 // initialize is `hawser init`. It completes the plan of the flags.
-func (a *app) initialize(plan pki.Plan, settings, labels, args []string) error {
+func (a *app) initialize(plan pki.Plan, settings, labels, proxies, args []string) error {
 	dir := args[0]
 	if strings.Contains(filepath.Base(dir), "=") || dir == "" {
 		return failf(exitUsage, "the first argument is the directory to write, as in `hawser init production n1=10.0.0.1`")
+	}
+	if len(args[1:])+len(proxies) == 0 {
+		return failf(exitUsage, "name at least one node or --proxy, as in `hawser init production n1=10.0.0.1`")
+	}
+	for _, text := range proxies {
+		n, err := pki.ParseNode(text)
+		if err != nil {
+			return failf(exitUsage, "--proxy: %w", err)
+		}
+		plan.Proxies = append(plan.Proxies, n)
 	}
 	for _, arg := range args[1:] {
 		n, err := pki.ParseNode(arg)
@@ -129,33 +143,44 @@ func (a *app) printNextSteps(path func(string) string, done pki.Outcome) {
 	} else {
 		a.printWritten(done.Written)
 	}
-	printCopy := func(n pki.Node) {
+	printCopy := func(n pki.Node, service string) {
 		host := n.Hosts[0]
 		if strings.Contains(host, ":") {
 			host = "[" + host + "]"
 		}
-		a.out.line("  rsync -ac --chown hawser:hawser %s/ %s", path(n.Name), shellWord("root@"+host+":/etc/hawser"))
+		a.out.line("  rsync -ac --chown hawser:hawser %s/ %s", path(n.Name), shellWord("root@"+host+":/etc/"+service))
 	}
 	for _, n := range done.Changed {
 		a.out.line("The configuration of %s now names the other nodes, so that it rejoins them if it loses its disk. It needs no restart.", n.Name)
 		if !n.IsLocal() {
-			printCopy(n)
+			printCopy(n, "hawser")
 		}
 	}
-	if len(done.Added) == 0 && len(done.Written) == 0 {
+	added := len(done.Added) + len(done.AddedProxies)
+	if added == 0 && len(done.Written) == 0 {
 		a.out.line("These nodes exist already, so nothing was changed.")
 	}
-	if len(done.Added) == 0 {
+	if added == 0 {
 		return
 	}
-	a.out.line("Start the new nodes:")
-	for _, n := range done.Added {
-		if n.IsLocal() {
-			a.out.line("  hawser --config-file %s &", path(filepath.Join(n.Name, pki.ConfigFile)))
-			continue
+	for _, kind := range []struct {
+		added                          []pki.Node
+		plural, command, file, service string
+	}{
+		{done.Added, "nodes", "hawser", pki.ConfigFile, "hawser"},
+		{done.AddedProxies, "proxies", "hawser proxy", pki.ProxyConfigFile, "hawser-proxy"},
+	} {
+		if len(kind.added) > 0 {
+			a.out.line("Start the new %s:", kind.plural)
 		}
-		printCopy(n)
-		a.out.line("  ssh root@%s systemctl enable --now --no-block hawser", n.Hosts[0])
+		for _, n := range kind.added {
+			if n.IsLocal() {
+				a.out.line("  %s --config-file %s &", kind.command, path(filepath.Join(n.Name, kind.file)))
+				continue
+			}
+			printCopy(n, kind.service)
+			a.out.line("  ssh root@%s systemctl enable --now --no-block %s", n.Hosts[0], kind.service)
+		}
 	}
 	a.out.line("Then check the cluster:\n  . %s\n  hawser cluster status", path(pki.EnvFile))
 	if done.IsNew {

@@ -13,6 +13,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/internal/risk"
@@ -37,7 +38,7 @@ func nodeRemoveCommand(e env) *cobra.Command {
 		Short: "Drain a node, remove it from the cluster, and update the operator's directory",
 		Long: `Moves the ranges off NODE, a name or ID from "hawser node list", and removes the member. A node
 that is down or a learner is removed at once. The removal cannot be undone. If the command is
-interrupted, repeat it.
+interrupted, repeat it. NODE may also be a standalone proxy that is stopped or down.
 
 In the directory of "hawser init", operator/env then names the members that remain. The node's
 certificates are revoked, and its files move to .removed.`,
@@ -64,7 +65,15 @@ func (r *nodeRemoval) run(ctx context.Context, text string) error {
 	}
 	id, err := nodeOf(text, each(members, func(m *pb.Member) *adminpb.NodeInfo { return &adminpb.NodeInfo{NodeId: m.ID, Name: m.Name} }))
 	gone := &pb.Member{Name: text}
+	var proxy *adminpb.ServerAnswer
+	var sharesFiles bool
+	if exitCodeIs(err, exitNotFound) {
+		proxy, sharesFiles, err = r.removeProxy(ctx, text)
+	}
 	switch {
+	case proxy != nil:
+		gone = &pb.Member{ID: proxy.Id, Name: proxy.Name}
+		r.out.line("Removed proxy %s.", printable(proxy.Name))
 	case exitCodeIs(err, exitNotFound) && dir.knows(text): // An earlier run has removed the member.
 		r.out.line("Node %s is not a member.", printable(text))
 	case err != nil:
@@ -80,7 +89,7 @@ func (r *nodeRemoval) run(ctx context.Context, text string) error {
 			return fmt.Errorf("%w; the member is removed; repeat the command to update the directory", err)
 		}
 	}
-	written, err := dir.update(r.app, gone, members, r.keepFiles)
+	written, err := dir.update(r.app, gone, members, r.keepFiles || sharesFiles)
 	r.out.json(object{
 		{"node_id", gone.ID}, {"name", gone.Name}, {"endpoints", notNil(clientURLs(members))},
 		{"directory", nullUnless(dir.path != "", dir.path)}, {"written", notNil(written)},
@@ -91,8 +100,9 @@ func (r *nodeRemoval) run(ctx context.Context, text string) error {
 	return nil
 }
 
-// members lists the members by a quorum.
+// members lists the members by a quorum, also through a proxy.
 func (r *nodeRemoval) members(ctx context.Context) ([]*pb.Member, error) {
+	ctx = metadata.AppendToOutgoingContext(ctx, adminpb.MembersHeader, "1")
 	list, err := lookUp(ctx, r.conn, (*admin).MemberList, &pb.MemberListRequest{Linearizable: true})
 	return list.GetMembers(), err
 }

@@ -191,3 +191,8 @@ func TestNodeRemoveUpdatesOnlyTheDirectoryOfItsCluster(t *testing.T) {
 	run("", 0, "init "+own+" n1=127.0.0.1:10")
 	expect(readText(t, filepath.Join(own, "n1/hawser.yaml")), "initial-cluster-state: existing", "https://127.0.0.1:41")
 }
+
+// ListNodes is asked for the proxies, of which there are none.
+func (*shrinkingCluster) ListNodes(context.Context, *adminpb.ListNodesRequest) (*adminpb.ListNodesResponse, error) {
+	return &adminpb.ListNodesResponse{}, nil
+}

@@ -14,7 +14,7 @@ func nodeCommand(a *app) *cobra.Command {
 	e := a.newEnv(cmd)
 	undrain := &job{env: e}
 	a.addWithOutput(cmd,
-		&cobra.Command{Use: "list", Short: "List the nodes, their load, and when their disks would be full", Args: cobra.NoArgs, RunE: showing(e, (*admin).ListNodes, e.printNodes)},
+		&cobra.Command{Use: "list", Short: "List the nodes, their load, when their disks would be full, and the proxies", Args: cobra.NoArgs, RunE: showing(e, (*admin).ListNodes, e.printNodes)},
 		&cobra.Command{Use: "undrain NODE", Short: "Let a drained node hold ranges again", Args: cobra.ExactArgs(1), RunE: startingJob(undrain.undrainNode)},
 		nodeLabelCommand(e), nodeDrainCommand(e), nodeRemoveCommand(e))
 	return cmd
@@ -22,9 +22,10 @@ func nodeCommand(a *app) *cobra.Command {
 
 // printNodes prints the answer of `node list`.
 func (e env) printNodes(resp *adminpb.ListNodesResponse) {
-	e.out.json(object{{"nodes", each(resp.Nodes, nodeJSON)}})
+	e.out.json(object{{"nodes", each(resp.Nodes, nodeJSON)}, {"proxies", each(resp.Proxies, proxyJSON)}})
 	e.out.table([]string{"ID", "NAME", "ALIVE", "REPLICAS", "LEADERS", "DISK USED", "DISK FREE", "VERSION", "PEER ADDRS", "CLIENT ADDRS", "ZONE", "ROLE", "LABELS", "GROWTH/DAY", "FULL IN"},
 		each(resp.Nodes, nodeRow))
+	printProxies(&e.out, resp.Proxies)
 }
 
 // nodeJSON has no load for a node that does not answer.

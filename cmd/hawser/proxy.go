@@ -12,14 +12,18 @@ import (
 
 func proxyCommand(a *app) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "proxy --join PEER_URLS [--listen-client-urls URLS]",
+		Use:   "proxy {--config-file FILE | --join PEER_URLS [--listen-client-urls URLS]}",
 		Short: "Serve a cluster's API from a process without a disk",
 		Long: `A proxy serves the whole client API and routes each request to the members that store its
 keys. It has no data and no vote, and it is not in the member list. It needs the members' peer
 URLs, and a peer certificate if they use TLS. Members that demand logins or client certificates
 admit a proxy without one only if they run with --accept-proxies.
 
-Each flag is also a variable: ETCD_JOIN for --join.`,
+It takes the timeouts, limits and protections that it is not given from the members. "hawser init
+--proxy" writes its certificates and its configuration file.
+
+Each flag is also a variable, such as ETCD_JOIN for --join, except --config-file, --name and
+--advertise-client-urls.`,
 		Example: "  hawser proxy --join http://10.0.0.1:2380,http://10.0.0.2:2380 --listen-client-urls http://127.0.0.1:23790",
 		Args:    cobra.NoArgs,
 	}

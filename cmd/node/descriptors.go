@@ -56,6 +56,8 @@ type places struct {
 	log   *zap.Logger
 	// full: they ran out, and a tenth of them was not free since.
 	full atomic.Bool
+	// open counts the connections. A listener also takes a place while it waits for one.
+	open atomic.Int64
 }
 
 func newPlaces(n int, log *zap.Logger) *places {
@@ -105,6 +107,7 @@ func (l *limitedListener) Accept() (net.Conn, error) {
 		l.places.leave()
 		return nil, err
 	}
+	l.places.open.Add(1)
 	return &limitedConn{Conn: c, places: l.places}, nil
 }
 
@@ -122,6 +125,9 @@ type limitedConn struct {
 
 func (c *limitedConn) Close() error {
 	err := c.Conn.Close()
-	c.once.Do(c.places.leave)
+	c.once.Do(func() {
+		c.places.open.Add(-1)
+		c.places.leave()
+	})
 	return err
 }

@@ -117,6 +117,7 @@ func (f *Frontend) serveCut(cut *placementpb.Cut) {
 	if cut.Nodes != nil {
 		f.cfg.pacer.Alone.Store(len(cut.Nodes.Nodes) == 1 && cut.Nodes.Get(f.NodeID) != nil)
 	}
+	f.Proxies.Cut(cut)
 	f.BackupProgress.Cut(cut)
 	f.Follow.Cut(cut)
 	if cut.Follow != nil {

@@ -11,6 +11,7 @@ func (n *process) startInspector(events *inspect.EventLog) {
 	n.inspector = inspect.New(inspect.Config{
 		Meters: c.Policy.Meters, Standalone: events == nil, Name: n.cfg.Name, Release: config.Version, Date: c.clock.Now,
 		Members: c.Members.Known, Events: events, TLSFiles: n.tlsFiles, Clients: n.guard,
+		Proxies: c.Proxies.List, Revision: c.Router.LocalRevision, Connections: func() uint64 { return uint64(n.clientPlaces.open.Load()) },
 	})
 	n.inspector.Start(n.tasks)
 }

@@ -36,6 +36,7 @@ func (n *process) listen() error {
 	}
 	refused := tlsport.LogRefusals("client", n.log)
 	shared := newPlaces(connections, n.log)
+	n.clientPlaces = shared
 	for _, group := range []struct {
 		what   string
 		urls   []url.URL

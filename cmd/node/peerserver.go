@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"math"
+	"sync"
 
 	"google.golang.org/grpc"
 
@@ -26,6 +27,8 @@ type peerServer struct {
 	core *Core
 	door *membership.Door
 	gate *proxyGate
+	// sharedSettings returns those that proxies take from this member.
+	sharedSettings func() map[string]string
 }
 
 // unary lets a call pass the admission and the gate for proxies.
@@ -52,6 +55,7 @@ func (s peerServer) stream(srv any, stream grpc.ServerStream, info *grpc.StreamS
 func (p *peering) registerServices() {
 	c := p.core
 	s := peerServer{n: p.n, core: c, door: c.Door(p.n.joinNode(c.NodeID), p.n.cfg.AcceptJoins), gate: newProxyGate(p.n)}
+	s.sharedSettings = sync.OnceValue(p.n.cfg.SharedSettings)
 	p.server = grpc.NewServer(append(transport.ServerOptions(),
 		grpc.UnaryInterceptor(s.unary), grpc.StreamInterceptor(s.stream),
 		grpc.WaitForHandlers(true), // They read the engine, which is closed after stop.

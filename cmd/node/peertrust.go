@@ -3,6 +3,7 @@ package node
 import (
 	"bytes"
 	"crypto/x509"
+	"net"
 	"net/url"
 	"slices"
 
@@ -50,14 +51,33 @@ func proxyRisks(cfg *config.Config, logins bool) []risk.Risk {
 	return nil
 }
 
-// checkProxyPorts refuses a standalone proxy that would serve clients without the certificate that a member demands.
-func checkProxyPorts(cfg *config.Config, member *placementpb.MemberDescription) error {
-	if !member.DemandsClientCertificates || allDemandCertificates(clientURLs(cfg), cfg.ClientTLS) {
-		return nil
+// checkProxy refuses a standalone proxy that lacks a protection of a member.
+func checkProxy(cfg *config.Config, member *placementpb.MemberDescription) error {
+	var risks []risk.Risk
+	switch {
+	case member.DemandsClientCertificates && !allDemandCertificates(clientURLs(cfg), cfg.ClientTLS):
+		risks = append(risks, risk.New(risk.AllowAnonymous, cfg.AllowAnonymous,
+			"the members demand client certificates, and this proxy would serve their keys to clients without one; "+
+				"give it only https client URLs, with --client-cert-auth and --trusted-ca-file"))
+	case member.Encrypts && slices.ContainsFunc(clientURLs(cfg), isExposed):
+		risks = append(risks, risk.New(risk.AllowLessProtection, cfg.AllowLessProtection,
+			"the members serve other machines only with TLS, and this proxy would send them keys and tokens in the clear; give it https client URLs"))
 	}
-	return risk.Check(risk.New(risk.AllowAnonymous, cfg.AllowAnonymous,
-		"the members demand client certificates, and this proxy would serve their keys to clients without one; "+
-			"give it only https client URLs, with --client-cert-auth and --trusted-ca-file"))
+	if member.Audits && cfg.Audit.Path == "" {
+		risks = append(risks, risk.New(risk.AllowLessProtection, cfg.AllowLessProtection,
+			"the members keep an audit log, and no log would have the calls of this proxy's clients; give it --audit-log-path"))
+	}
+	return risk.Check(append(risks, cfg.WeakerSettings(member.Settings)...)...)
+}
+
+// encryptsClients reports whether a server has TLS for its clients, and only this machine can do without.
+func encryptsClients(cfg *config.Config) bool {
+	return slices.ContainsFunc(clientURLs(cfg), config.IsSecure) && !slices.ContainsFunc(clientURLs(cfg), isExposed)
+}
+
+// isExposed reports whether other machines can reach a listener without TLS.
+func isExposed(u url.URL) bool {
+	return u.Scheme == "http" && u.Hostname() != "localhost" && !net.ParseIP(u.Hostname()).IsLoopback()
 }
 
 func clientURLs(cfg *config.Config) []url.URL {

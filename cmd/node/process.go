@@ -54,6 +54,8 @@ type process struct {
 	// metricsListeners for HTTP alone and for metrics and health; peerListeners for the
 	// other nodes of a cluster.
 	listeners, webListeners, metricsListeners, peerListeners []net.Listener
+	// clientPlaces are those of the connections to listeners and webListeners.
+	clientPlaces *places
 	// clientTLS and peerTLS protect the connections whose URLs are https.
 	clientTLS, peerTLS tlsport.Port
 	// tasks is the background work, and running the goroutines that serve the network.

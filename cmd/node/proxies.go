@@ -3,26 +3,33 @@ package node
 import (
 	"context"
 	"runtime"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
-// maxRevocationBytes keeps a description below gRPC's default limit for a message. It is enough for 50,000 certificates.
-const maxRevocationBytes = 3 << 20
-
-// Describe implements placementpb.ProxiesServer. A proxy has no disk, so it learns here what the members have revoked.
+// Describe implements placementpb.ProxiesServer. A proxy has no disk, so it learns here how the members protect their
+// keys, what they have revoked, and which sessions and connections they have ended.
 func (s peerServer) Describe(_ context.Context, r *placementpb.DescribeMemberRequest) (*placementpb.MemberDescription, error) {
+	cfg := &s.n.cfg.Config
 	d := s.core.Describe()
-	d.DemandsClientCertificates = demandsClientCertificates(&s.n.cfg.Config)
-	revocations, digest := s.n.clientTLS.Revocations()
-	if r.WithRevocations && digest != r.KnownRevocations && len(revocations) <= maxRevocationBytes {
-		d.Revocations = revocations
-		d.RevocationsDigest = digest
+	d.DemandsClientCertificates, d.Encrypts, d.Audits = demandsClientCertificates(cfg), encryptsClients(cfg), cfg.Audit.Path != ""
+	d.Settings = s.sharedSettings()
+	d.AwaitsLogins = cfg.InitialRootPassword != "" && !background.Closed(s.n.ready)
+	d.Revocations = map[string]*placementpb.Revocations{}
+	for name, port := range s.n.tlsPorts() {
+		known, wanted := r.KnownRevocations[name]
+		if wanted && port.Revocations().Digest != known {
+			d.Revocations[name] = port.Revocations()
+		}
 	}
+	endings, known := s.n.inspector.Endings(time.Duration(r.EndingsWithinMs) * time.Millisecond)
+	d.Endings, d.EndingsKnownMs = endings, uint64(known.Milliseconds())
 	return d, nil
 }
 

@@ -8,7 +8,6 @@ import (
 	"os"
 	"slices"
 	"sync"
-	"sync/atomic"
 
 	"go.uber.org/zap"
 
@@ -24,11 +23,14 @@ import (
 // Proxy is a running standalone proxy: a node's listeners and services over a frontend alone.
 type Proxy struct {
 	*process
-	// knownRevocations is the digest of the last ones that a member has sent, as a string.
-	knownRevocations atomic.Value
-	cluster          *membership.FoundCluster
-	conns            *transport.Direct
-	link             *remote.Link
+	// clusterID is that of the members whose settings the proxy has taken.
+	clusterID uint64
+	// isNamed: the operator has given the proxy its name.
+	isNamed  bool
+	briefing briefing
+	cluster  *membership.FoundCluster
+	conns    *transport.Direct
+	link     *remote.Link
 	// introductions lengthens the timeouts after which a connection is replaced. The pointer keeps the type comparable.
 	introductions *sync.Map // of *background.Patience, by member
 	// certificateDir is the temporary directory of generated certificates, or empty.
@@ -37,12 +39,18 @@ type Proxy struct {
 
 // StartProxy finds the cluster at one of the seeds, which are peer URLs, and returns when the proxy
 // serves clients. Once the cluster is found, it answers probes and metrics.
-func StartProxy(ctx context.Context, cfg Config, seeds []url.URL) (_ *Proxy, err error) {
-	p := &Proxy{introductions: new(sync.Map)}
-	if p.process, err = newProcess(cfg); err != nil {
+func StartProxy(ctx context.Context, cfg Config, seeds []url.URL) (*Proxy, error) {
+	name, advertised := cfg.Name, cfg.AdvertiseClientURLs
+	cfg, clusterID, err := withMemberSettings(ctx, cfg, config.URLStrings(seeds))
+	if err != nil {
 		return nil, err
 	}
-	p.diskless = true
+	p, err := newProxy(cfg)
+	if err != nil {
+		return nil, fmt.Errorf("%w (a proxy without --auth-token takes the members', and needs its key files at the same paths)", err)
+	}
+	p.clusterID, p.isNamed = clusterID, name != ""
+	p.cfg.AdvertiseClientURLs = advertised // Unlike those of a member, they have no default.
 	p.divideMemory(false)
 	if err = p.run(ctx, func(ctx context.Context) error { return p.begin(ctx, seeds) }); err != nil {
 		p.stop()
@@ -51,11 +59,29 @@ func StartProxy(ctx context.Context, cfg Config, seeds []url.URL) (_ *Proxy, err
 	return p, nil
 }
 
-// begin starts everything, and returns when the sequencer has answered.
+// newProxy returns a proxy of which nothing runs yet.
+func newProxy(cfg Config) (*Proxy, error) {
+	n, err := newProcess(cfg)
+	if err != nil {
+		return nil, err
+	}
+	n.diskless = true
+	return &Proxy{process: n, introductions: new(sync.Map)}, nil
+}
+
+// begin starts everything, and returns when the sequencer has answered and the cluster knows the proxy.
 func (p *Proxy) begin(ctx context.Context, seeds []url.URL) error {
-	if err := p.listenForClients(); err != nil {
+	if err := p.openPeerTLS(); err != nil {
 		return err
 	}
+	if err := p.listen(); err != nil {
+		return err
+	}
+	if !p.isNamed {
+		p.cfg.Name = defaultProxyName(p.listeners[0].Addr())
+	}
+	p.cfg.Name = validText(p.cfg.Name)
+	p.beginBriefings()
 	if err := p.findCluster(ctx, config.URLStrings(seeds)); err != nil {
 		return err
 	}
@@ -70,21 +96,24 @@ func (p *Proxy) begin(ctx context.Context, seeds []url.URL) error {
 	}
 	p.link.Begin(f.Client)
 	StartProxyTasks(p.tasks, f, p.cluster, p.fail)
-	return runTask(ctx, f.AwaitSequencer)
+	if err := runTask(ctx, f.AwaitSequencer); err != nil {
+		return err
+	}
+	if err := p.awaitLogins(ctx); err != nil {
+		return err
+	}
+	return p.register(ctx)
 }
 
-// listenForClients loads the certificates and opens the client ports.
-func (p *Proxy) listenForClients() (err error) {
+// openPeerTLS loads the certificates for the calls to members, and makes a place for generated ones.
+func (p *Proxy) openPeerTLS() (err error) {
 	if p.cfg.ClientAutoTLS || p.cfg.PeerAutoTLS {
 		if p.certificateDir, err = os.MkdirTemp("", "hawser-proxy-"); err != nil {
 			return fmt.Errorf("--auto-tls and --peer-auto-tls need a temporary directory; set TMPDIR: %w", err)
 		}
 		p.cfg.DataDir = p.certificateDir
 	}
-	if err := p.openPort(&p.peerTLS, "peer", p.cfg.PeerTLS, p.cfg.PeerAutoTLS, p.cfg.ListenPeerURLs, tlsport.PeerRole{Calls: true}); err != nil {
-		return err
-	}
-	return p.listen()
+	return p.openPort(&p.peerTLS, "peer", p.cfg.PeerTLS, p.cfg.PeerAutoTLS, p.cfg.ListenPeerURLs, tlsport.PeerRole{Calls: true})
 }
 
 // openFrontend opens the parts that serve clients, under a new id, for the cluster that was found.
@@ -131,7 +160,10 @@ func (p *Proxy) followMembers(l *placementpb.NodeList) {
 func (p *Proxy) Close(ctx context.Context) (err error) {
 	p.closeOnce.Do(func() {
 		err = p.drain(ctx)
-		p.announceStop()
+		var farewells sync.WaitGroup
+		farewells.Go(p.announceStop)
+		farewells.Go(p.leave)
+		farewells.Wait()
 		p.stop()
 		if fault := p.fault.Load(); fault != nil {
 			err = errors.Join(*fault, err)
@@ -143,6 +175,7 @@ func (p *Proxy) Close(ctx context.Context) (err error) {
 // stop ends whatever has been started.
 func (p *Proxy) stop() {
 	close(p.stopping)
+	p.endServing()
 	p.tasks.Stop()
 	if p.server != nil {
 		p.server.Stop()

@@ -3,8 +3,11 @@ package node
 import (
 	"context"
 	"errors"
+	"math"
+	"sync"
 	"time"
 
+	"go.uber.org/zap"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -17,28 +20,76 @@ import (
 	"github.com/hawser-kv/hawser/range/transport"
 )
 
-// findCluster asks the seeds for the cluster to serve, and prepares the connections to its members.
-func (p *Proxy) findCluster(ctx context.Context, seeds []string) error {
-	err := search(ctx, [][]string{seeds}, func(t *background.Task) (err error) {
+// withMemberSettings returns the configuration of a proxy with what it takes from the members, and the id of their cluster.
+// Most parts of a proxy depend on those settings, so a process of its own asks for them.
+func withMemberSettings(ctx context.Context, cfg Config, seeds []string) (_ Config, clusterID uint64, _ error) {
+	quiet := cfg
+	quiet.Logger = zap.NewNop() // The proxy repeats the search, and logs what it finds.
+	scout, err := newProxy(quiet)
+	if err != nil {
+		return cfg, 0, err
+	}
+	defer scout.stop()
+	if err := scout.openPeerTLS(); err != nil {
+		return cfg, 0, err
+	}
+	var described sync.Map // has each *placementpb.MemberDescription as a key
+	err = scout.find(ctx, seeds, func(ctx context.Context, conn grpc.ClientConnInterface) (*placementpb.MemberDescription, error) {
+		d, err := describeMember(ctx, conn, &placementpb.DescribeMemberRequest{})
+		if err == nil {
+			described.Store(d, nil)
+		}
+		return d, err
+	})
+	if err != nil {
+		return cfg, 0, err
+	}
+	found := scout.cluster.Description()
+	settings := []map[string]string{found.Settings}
+	for key := range described.Range {
+		if d := key.(*placementpb.MemberDescription); d.ClusterId == found.ClusterId {
+			settings = append(settings, d.Settings)
+		}
+	}
+	err = cfg.TakeFromMembers(settings)
+	return cfg, found.ClusterId, err
+}
+
+// find puts a question to the seeds, until it knows the cluster to serve.
+func (p *Proxy) find(ctx context.Context, seeds []string, q question) error {
+	return search(ctx, [][]string{seeds}, func(t *background.Task) (err error) {
 		p.cluster, err = membership.Find(t, membership.DiscoveryConfig{
-			Seeds: seeds, Ask: p.asker(p.descriptionOf, 0), Heartbeat: p.cfg.HeartbeatInterval, ElectionTimeout: p.cfg.ElectionTimeout, Logger: p.log,
+			Seeds: seeds, Ask: p.asker(q, 0), Heartbeat: p.cfg.HeartbeatInterval, ElectionTimeout: p.cfg.ElectionTimeout, Logger: p.log,
 			AskMember: func(t *background.Task, node uint64) (*placementpb.MemberDescription, error) {
-				conn, err := p.conns.Conn(node)
-				if err != nil {
-					return nil, err
-				}
-				return p.describe(t.Context(), conn)
+				return p.askMember(t.Context(), node)
 			},
 		})
 		return err
 	})
-	if err != nil {
+}
+
+// findCluster asks the seeds for the cluster to serve, and prepares the connections to its members.
+func (p *Proxy) findCluster(ctx context.Context, seeds []string) error {
+	if err := p.find(ctx, seeds, p.descriptionOf); err != nil {
 		return err
 	}
+	found := p.cluster.Description()
+	if found.ClusterId != p.clusterID {
+		return errors.New("the cluster was replaced while this proxy started; start it again")
+	}
 	network := p.peerNetwork()
-	network.ClusterID = p.cluster.Description().ClusterId
+	network.ClusterID = found.ClusterId
 	p.conns = transport.NewDirect(network)
-	return checkProxyPorts(&p.cfg.Config, p.cluster.Description())
+	return checkProxy(&p.cfg.Config, found)
+}
+
+// askMember is describe on the connection to a known member.
+func (p *Proxy) askMember(ctx context.Context, node uint64) (*placementpb.MemberDescription, error) {
+	conn, err := p.conns.Conn(node)
+	if err != nil {
+		return nil, err
+	}
+	return p.describe(ctx, conn)
 }
 
 // describe asks one member about its cluster, on a connection that outlasts a timeout.
@@ -48,10 +99,9 @@ func (p *Proxy) describe(ctx context.Context, conn grpc.ClientConnInterface) (*p
 	return p.descriptionOf(ctx, conn)
 }
 
-// descriptionOf is the question of a standalone proxy. The proxy takes in the revocations of the answer.
-func (p *Proxy) descriptionOf(ctx context.Context, conn grpc.ClientConnInterface) (*placementpb.MemberDescription, error) {
-	known, _ := p.knownRevocations.Load().(string)
-	d, err := placementpb.NewProxiesClient(conn).Describe(ctx, &placementpb.DescribeMemberRequest{WithRevocations: true, KnownRevocations: known})
+// describeMember calls Proxies.Describe. The answer has all revocations that were asked for, however many they are.
+func describeMember(ctx context.Context, conn grpc.ClientConnInterface, r *placementpb.DescribeMemberRequest) (*placementpb.MemberDescription, error) {
+	d, err := placementpb.NewProxiesClient(conn).Describe(ctx, r, grpc.MaxCallRecvMsgSize(math.MaxInt32))
 	switch {
 	case status.Code(err) == codes.Unimplemented:
 		return nil, errors.New("this is a client URL, or the server is not a Hawser release that accepts proxies")
@@ -60,13 +110,21 @@ func (p *Proxy) descriptionOf(ctx context.Context, conn grpc.ClientConnInterface
 	case err != nil:
 		return nil, errors.New(status.Convert(err).Message())
 	}
-	if len(d.Revocations) > 0 {
-		if err := p.clientTLS.Learn(d.Revocations); err != nil {
-			return nil, err
-		}
-		p.knownRevocations.Store(d.RevocationsDigest)
-	}
 	return validDescription(d, nil)
+}
+
+// awaitLogins keeps a proxy from serving while the members serve nobody, because they are about to turn authentication on.
+func (p *Proxy) awaitLogins(ctx context.Context) error {
+	for p.cluster.Description().AwaitsLogins && !p.front.Auth.View().Enabled() {
+		if !background.Sleep(ctx, p.cfg.HeartbeatInterval) {
+			return ctx.Err()
+		}
+	}
+	if !p.front.Auth.View().Enabled() {
+		// The member may have turned it on after this proxy's last cut.
+		return runTask(ctx, p.front.AwaitSequencer)
+	}
+	return nil
 }
 
 // sequencerConn returns the connection on which the proxy talks to the sequencer on a member.
@@ -108,7 +166,7 @@ func (c ownClusterConn) NewStream(ctx context.Context, desc *grpc.StreamDesc, me
 		return nil, errors.New("the node belongs to another cluster")
 	}
 	// The member may have restarted with other flags.
-	if err := checkProxyPorts(&c.proxy.cfg.Config, d); err != nil {
+	if err := checkProxy(&c.proxy.cfg.Config, d); err != nil {
 		c.proxy.fail(err)
 		return nil, err
 	}

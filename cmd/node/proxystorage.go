@@ -28,8 +28,28 @@ func (p *Proxy) serveWithoutData() error {
 		place.Start(p.tasks, p.log)
 	}
 	p.startInspector(nil)
+	p.briefing.inspector.Store(p.inspector)
 	p.export(func(s logging.Samples) { p.front.collectFigures(s, dataFigures{}) })
-	return p.serve(proxyMeta{&p.front.Meta, p}, proxyStorage{p}, p.cluster.Description().QuotaBytes, place.forResponses(p.log))
+	return p.serve(proxyMeta{&p.front.Meta, p}, proxyStorage{p}, p.cluster.Description().QuotaBytes, place.forResponses(p.log), p.adaptServer)
+}
+
+// adaptServer makes calls wait for an overdue briefing, and the member list that of the proxies if this one advertises URLs.
+func (p *Proxy) adaptServer(sc *proxy.Config) {
+	if len(p.cfg.AdvertiseClientURLs) > 0 {
+		sc.Proxies = p.proxiesWithSelf
+	}
+	ofAllServers := sc.AddOns
+	sc.AddOns = func(c *proxy.Config) proxy.AddOns {
+		addOns := ofAllServers(c)
+		withhold := addOns.Withhold
+		addOns.Withhold = func(ctx context.Context, method string) error {
+			if err := p.awaitBriefing(ctx, method); err != nil {
+				return err
+			}
+			return withhold(ctx, method)
+		}
+		return addOns
+	}
 }
 
 // proxyMeta reports the indexes of the sequencer's node.

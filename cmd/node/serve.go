@@ -26,12 +26,12 @@ func (n *Node) serveData() error {
 	c := n.core
 	n.peerTLS.ReachedAt(func() []string { return c.Members.List().Get(c.NodeID).GetPeerUrls() })
 	n.startInspector(c.events)
-	return n.serve(&c.Meta, memberStorage{c, localReplicas{c.Ranges, c}, readiness{c}}, max(n.cfg.QuotaBackendBytes, 0), c.scratch.forResponses(c.log))
+	return n.serve(&c.Meta, memberStorage{c, localReplicas{c.Ranges, c}, readiness{c}}, max(n.cfg.QuotaBackendBytes, 0), c.scratch.forResponses(c.log), func(*proxy.Config) {})
 }
 
 // serve starts answering probes and metrics. Clients are served once n.ready is closed. The arguments are the
-// parts of proxy.Config in which a member and a standalone proxy differ.
-func (n *process) serve(meta proxy.Meta, storage proxy.Storage, quotaBytes int64, spill scratch.Space) error {
+// parts of proxy.Config in which a member and a standalone proxy differ, and adapt changes any other.
+func (n *process) serve(meta proxy.Meta, storage proxy.Storage, quotaBytes int64, spill scratch.Space, adapt func(*proxy.Config)) error {
 	c := n.front
 	keepaliveInterval, keepaliveTimeout := n.cfg.ServerKeepalive()
 	debug := http.NotFoundHandler()
@@ -65,6 +65,7 @@ func (n *process) serve(meta proxy.Meta, storage proxy.Storage, quotaBytes int64
 	if err := configureObservers(&sc, &n.cfg.Config); err != nil {
 		return err
 	}
+	adapt(&sc)
 	if n.cfg.TuneServer != nil {
 		n.cfg.TuneServer(&sc)
 	}

@@ -45,6 +45,7 @@ type session struct {
 	Version *membership.Version
 	Meta    metaStatus
 	Members *members
+	Proxies membership.Proxies
 	// Floors are the compacted revisions of the tenants.
 	Floors retention.Floors
 	// Holds keep history for backups and standbys.

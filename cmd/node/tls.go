@@ -72,6 +72,11 @@ func (n *process) openPort(p *tlsport.Port, name string, info transport.TLSInfo,
 	return err
 }
 
+// tlsPorts returns both ports by name, whether they are open or not.
+func (n *process) tlsPorts() map[string]*tlsport.Port {
+	return map[string]*tlsport.Port{"client": &n.clientTLS, "peer": &n.peerTLS}
+}
+
 // tlsFiles describes the TLS files in use.
 func (n *process) tlsFiles() []*adminpb.TLSFile {
 	return slices.Concat(n.clientTLS.Report(time.Now()), n.peerTLS.Report(time.Now()))

@@ -23,18 +23,19 @@ import (
 	"github.com/hawser-kv/hawser/internal/textfile"
 )
 
-// Files of a node, and of the operator.
+// Files of a node, of a standalone proxy, and of the operator.
 const (
-	ConfigFile   = "hawser.yaml"
-	EnvFile      = operatorDir + "/env"
-	IdentityFile = operatorDir + "/backup-identity.txt"
-	settingsFile = "settings.yaml"
+	ConfigFile      = "hawser.yaml"
+	ProxyConfigFile = "proxy.yaml"
+	EnvFile         = operatorDir + "/env"
+	IdentityFile    = operatorDir + "/backup-identity.txt"
+	settingsFile    = "settings.yaml"
 )
 
 // peerURLKey is the setting that identifies a node.
 const peerURLKey = "initial-advertise-peer-urls"
 
-// Node is a member's name and address.
+// Node is the name and address of a member or a standalone proxy.
 type Node struct {
 	Name string
 	// Hosts are all named by its certificates. It listens and is reached at the first.
@@ -134,7 +135,7 @@ func (s settings) encode(comment string) ([]byte, error) {
 
 // Plan is what Init is asked for.
 type Plan struct {
-	Nodes []Node
+	Nodes, Proxies []Node
 	// Settings override those of the configuration files, and an empty value removes one. The first ones stay for later nodes.
 	Settings map[string]string
 	CAs      CAs
@@ -150,11 +151,13 @@ type Outcome struct {
 	IsNew bool
 	// Added are the nodes that were missing. Changed existed, and have a new configuration file.
 	Added, Changed []Node
+	// AddedProxies are the standalone proxies that were missing.
+	AddedProxies []Node
 	// Written and Notes are as in Directory.
 	Written, Notes []string
 }
 
-// Init creates the directory of a cluster, or adds nodes to one. It writes nothing until it has made and checked all files.
+// Init creates the directory of a cluster, or adds nodes and proxies to one. It writes nothing until it has made and checked all files.
 func Init(path string, plan Plan) (Outcome, error) {
 	root, err := filepath.Abs(path)
 	if err != nil {
@@ -162,6 +165,9 @@ func Init(path string, plan Plan) (Outcome, error) {
 	}
 	d := &Directory{layout: layout{root: root, operator: filepath.Join(root, operatorDir)}, record: record{}}
 	done := Outcome{IsNew: !exists(d.operator)}
+	if done.IsNew && len(plan.Nodes) == 0 {
+		return Outcome{}, PlanError{fmt.Errorf("%s is no directory of a cluster yet, so name its nodes too", path)}
+	}
 	var shared settings
 	var operator files
 	if done.IsNew {
@@ -179,6 +185,9 @@ func Init(path string, plan Plan) (Outcome, error) {
 	if err != nil {
 		return Outcome{}, err
 	}
+	if done.AddedProxies, err = d.missingProxies(plan.Proxies, added); err != nil {
+		return Outcome{}, err
+	}
 	var grown []change
 	if !done.IsNew {
 		if grown, done.Changed, err = d.growFromOne(shared, peerURLs); err != nil {
@@ -193,6 +202,16 @@ func Init(path string, plan Plan) (Outcome, error) {
 		if made[i][ConfigFile], err = n.configuration(shared, plan.Settings, peerURLs); err != nil {
 			return Outcome{}, PlanError{err}
 		}
+	}
+	for _, n := range done.AddedProxies {
+		own, err := d.serverFiles(n.Name, n.Hosts, plan.Validity)
+		if err != nil {
+			return Outcome{}, err
+		}
+		if own[ProxyConfigFile], err = n.proxyConfiguration(shared, plan, peerURLs); err != nil {
+			return Outcome{}, PlanError{err}
+		}
+		made = append(made, own)
 	}
 	if done.IsNew {
 		if err := os.MkdirAll(root, 0o700); err != nil {
@@ -209,7 +228,7 @@ func Init(path string, plan Plan) (Outcome, error) {
 		return Outcome{}, err
 	}
 	done.Written = d.Written
-	for i, n := range added {
+	for i, n := range slices.Concat(added, done.AddedProxies) {
 		if err := d.create(n.Name, made[i]); err != nil {
 			return Outcome{}, err
 		}
@@ -330,10 +349,8 @@ func (d *Directory) missing(nodes []Node) (added []Node, peerURLs []string, _ er
 			return nil, nil, fmt.Errorf("%s exists with the peer URL %s, and is never overwritten; choose another name, or move its directory away", n.Name, url)
 		}
 		for other, url := range urlOf {
-			for offset := peer - 2; offset <= peer+2; offset++ {
-				if url == n.url(offset) {
-					return nil, nil, PlanError{fmt.Errorf("%s and %s would share a port; a node uses its port and the next two", other, n.Name)}
-				}
+			if err := n.checkPorts(other, url, peer); err != nil {
+				return nil, nil, err
 			}
 		}
 		added, urlOf[n.Name] = append(added, n), n.url(peer)
@@ -341,15 +358,27 @@ func (d *Directory) missing(nodes []Node) (added []Node, peerURLs []string, _ er
 	return added, slices.Sorted(maps.Values(urlOf)), nil
 }
 
-// configuration returns a node's checked configuration file.
-func (n Node) configuration(shared settings, overrides map[string]string, peerURLs []string) ([]byte, error) {
-	const here = config.FileDirectory + "/"
+// checkPorts refuses a server whose three ports overlap those of another, of which it has the URL at an offset.
+func (n Node) checkPorts(other, url string, port int) error {
+	for offset := port - 2; offset <= port+2; offset++ {
+		if url == n.url(offset) {
+			return PlanError{fmt.Errorf("%s and %s would share a port; a node uses its port and the next two", other, n.Name)}
+		}
+	}
+	return nil
+}
+
+// here begins a path in the directory of a configuration file.
+const here = config.FileDirectory + "/"
+
+// serverSettings returns the addresses, TLS files and directories of a node, whose service has a name.
+func (n Node) serverSettings(service string) map[string]string {
 	listen := n.Hosts[0]
 	if net.ParseIP(listen) == nil && !n.IsLocal() {
 		listen = "0.0.0.0"
 	}
 	own := map[string]string{
-		"name": n.Name, "data-dir": "/var/lib/hawser", "audit-log-path": "/var/log/hawser/audit.log",
+		"name": n.Name, "data-dir": "/var/lib/" + service, "audit-log-path": "/var/log/" + service + "/audit.log",
 		"listen-client-urls": "https://" + n.address(listen, client), "advertise-client-urls": n.url(client),
 		"listen-peer-urls": "https://" + n.address(listen, peer), peerURLKey: n.url(peer),
 		"listen-metrics-urls": "http://" + n.address(listen, peer+1),
@@ -362,7 +391,17 @@ func (n Node) configuration(shared settings, overrides map[string]string, peerUR
 		own[p.prefix+"trusted-ca-file"], own[p.name+"-crl-file"] = here+p.prefix+"ca.crt", here+p.prefix+"ca.crl"
 		own[p.prefix+"client-cert-auth"] = "true"
 	}
-	s := settingsOf(own)
+	return own
+}
+
+// dropEmpty removes the settings that are to be left out.
+func (s settings) dropEmpty() {
+	maps.DeleteFunc(s, func(_ string, v yaml.Node) bool { return v.Kind == yaml.ScalarNode && v.Value == "" })
+}
+
+// configuration returns a node's checked configuration file.
+func (n Node) configuration(shared settings, overrides map[string]string, peerURLs []string) ([]byte, error) {
+	s := settingsOf(n.serverSettings("hawser"))
 	maps.Copy(s, shared)
 	switch founders := strings.Split(shared["join"].Value, ","); {
 	case !slices.Contains(founders, n.url(peer)):
@@ -373,7 +412,7 @@ func (n Node) configuration(shared settings, overrides map[string]string, peerUR
 	}
 	maps.Copy(s, settingsOf(overrides))
 	s.addLabels(n.Labels)
-	maps.DeleteFunc(s, func(_ string, v yaml.Node) bool { return v.Kind == yaml.ScalarNode && v.Value == "" })
+	s.dropEmpty()
 	if s["name"].Value != n.Name {
 		return nil, errors.New("the setting name belongs to each node, and cannot be set")
 	}

@@ -46,9 +46,9 @@ func (d *Directory) NamesAny(members []*pb.Member) bool {
 	})
 }
 
-// NodeNames returns the names of the nodes that the directory has, or has had.
+// NodeNames returns the names of the nodes and proxies that the directory has, or has had.
 func (d *Directory) NodeNames() []string {
-	names := slices.DeleteFunc(slices.Clone(d.servers), func(server string) bool { return d.peerURLOf(server) == "" })
+	names := slices.DeleteFunc(slices.Clone(d.servers), func(server string) bool { return d.peerURLOf(server) == "" && !d.isProxy(server) })
 	removed, _ := os.ReadDir(filepath.Join(d.root, removedDir)) // It need not exist.
 	for _, e := range removed {
 		names = append(names, e.Name())
@@ -83,7 +83,7 @@ func (d *Directory) SetMembers(members []*pb.Member, endpoints []string) error {
 	return d.write(append(changes, change{path, text})...)
 }
 
-// RetireNode revokes the certificates of a member that is gone, and moves its files to removedDir. It leaves those
+// RetireNode revokes the certificates of a member or a proxy that is gone, and moves its files to removedDir. It leaves those
 // that one of the remaining members may use.
 func (d *Directory) RetireNode(gone *pb.Member, remaining []*pb.Member) error {
 	i := slices.IndexFunc(d.servers, func(server string) bool { return d.isFor(server, gone) })
@@ -123,8 +123,12 @@ func (d *Directory) RetireNode(gone *pb.Member, remaining []*pb.Member) error {
 	return d.moveToRemoved(server)
 }
 
-// isFor reports whether a server's directory is that of a member. One that has never started has no name.
+// isFor reports whether a server's directory is that of a member, or of a proxy, which has no peer URLs. A member that has never
+// started has no name.
 func (d *Directory) isFor(server string, m *pb.Member) bool {
+	if d.isProxy(server) {
+		return server == m.Name && len(m.PeerURLs) == 0
+	}
 	url := d.peerURLOf(server)
 	return url != "" && (server == m.Name || m.Name == "" && slices.Contains(m.PeerURLs, url))
 }

@@ -47,6 +47,8 @@ type memory struct {
 type storedRevocations struct {
 	Format      uint32            `json:"format"`
 	Authorities []storedAuthority `json:"authorities"`
+	// Held are the certificates on hold. They are sent to proxies, and never stored.
+	Held []storedAuthority `json:"held,omitempty"`
 }
 
 type storedAuthority struct {
@@ -59,7 +61,7 @@ func loadMemory(store Store) (*memory, error) {
 	m := &memory{store: store}
 	encoded, err := store.Read()
 	if err == nil && encoded != nil {
-		err = m.addEncoded(encoded)
+		_, err = m.addEncoded(encoded)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w; if the revocation list is complete, delete this file", store.Name(), err)
@@ -68,23 +70,37 @@ func loadMemory(store Store) (*memory, error) {
 	return m, nil
 }
 
-// addEncoded takes in the stored form of a memory.
-func (m *memory) addEncoded(encoded []byte) error {
+// stored returns the revocations in a fixed order.
+func (r revocations) stored() (list []storedAuthority) {
+	for _, a := range slices.SortedFunc(maps.Keys(r), compareAuthorities) {
+		list = append(list, storedAuthority{a, r[a]})
+	}
+	return list
+}
+
+// withStored returns the union of r and some stored revocations.
+func (r revocations) withStored(list []storedAuthority) revocations {
+	for _, a := range list {
+		r = r.with(a.authority, a.Revoked)
+	}
+	return r
+}
+
+// addEncoded takes in the stored form of a memory. It returns the certificates on hold, which only that of another server has.
+func (m *memory) addEncoded(encoded []byte) (held []storedAuthority, _ error) {
 	var stored storedRevocations
 	if err := json.Unmarshal(encoded, &stored); err != nil {
-		return err
+		return nil, err
 	}
 	if stored.Format > memoryFormat {
-		return &durable.NewerFormatError{What: "the record of revocations", Format: stored.Format, Known: memoryFormat}
+		return nil, &durable.NewerFormatError{What: "the record of revocations", Format: stored.Format, Known: memoryFormat}
 	}
 	if stored.Format == 0 {
-		return errors.New("it is no record of revocations")
+		return nil, errors.New("it is no record of revocations")
 	}
-	for _, a := range stored.Authorities {
-		m.all = m.all.with(a.authority, a.Revoked)
-	}
+	m.all = m.all.withStored(stored.Authorities)
 	m.encode()
-	return nil
+	return stored.Held, nil
 }
 
 // addLists takes in what some lists revoke for good.
@@ -99,10 +115,7 @@ func (m *memory) encode() {
 	if len(m.all) == 0 {
 		return
 	}
-	stored := storedRevocations{Format: memoryFormat}
-	for _, a := range slices.SortedFunc(maps.Keys(m.all), compareAuthorities) {
-		stored.Authorities = append(stored.Authorities, storedAuthority{a, m.all[a]})
-	}
+	stored := storedRevocations{Format: memoryFormat, Authorities: m.all.stored()}
 	m.encoded, _ = json.Marshal(stored) // It has only strings and numbers.
 	m.digest = adminpb.Fingerprint(m.encoded)
 }
@@ -118,32 +131,6 @@ func (m *memory) save() {
 	}
 }
 
-// Revocations returns all that the port has seen in the form that Learn takes, and a digest that changes with them.
-func (p *Port) Revocations() (encoded []byte, digest string) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.memory == nil {
-		return nil, ""
-	}
-	return p.memory.encoded, p.memory.digest
-}
-
-// Learn adds the revocations of another server. A port that is not open has no use for them.
-func (p *Port) Learn(encoded []byte) error {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.memory == nil {
-		return nil
-	}
-	if err := p.memory.addEncoded(encoded); err != nil {
-		return err
-	}
-	set := p.inUse
-	set[revokedEver] = p.remember(set)
-	p.use(set)
-	return nil
-}
-
 // remember adds the lists of a set to the memory, and returns the set's content for revokedEver. The caller holds p.mu.
 func (p *Port) remember(set tlsSet) *tlsContent {
 	c := new(tlsContent)
@@ -155,7 +142,8 @@ func (p *Port) remember(set tlsSet) *tlsContent {
 	}
 	p.memory.addLists(c.lists)
 	p.memory.save()
-	c.revoked = p.memory.all
+	p.sent = nil
+	c.revoked = p.memory.all.withStored(p.heldByMembers)
 	for _, l := range c.lists {
 		c.revoked = c.revoked.with(l.issuer, l.held)
 	}

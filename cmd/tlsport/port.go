@@ -18,6 +18,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 const (
@@ -44,6 +45,10 @@ type Port struct {
 	// memory is nil until Open. remembered is the last set whose lists it has taken in.
 	memory     *memory
 	remembered tlsSet
+	// heldByMembers are the certificates that a proxy has learnt to be on hold. sent is what a member tells its proxies,
+	// and is made on demand.
+	heldByMembers []storedAuthority
+	sent          *placementpb.Revocations
 	// role says what the other members ask of the certificates.
 	role PeerRole
 	// current ends when inUse changes. It is made on demand.
@@ -181,7 +186,7 @@ func (p *Port) reload() tlsSet {
 
 // use makes a set the one in use, and ends the connections that it refuses. The caller holds p.mu.
 func (p *Port) use(set tlsSet) {
-	p.inUse = set
+	p.inUse, p.sent = set, nil
 	p.connections.judgeBy(set, p.log)
 	if p.current != nil {
 		p.replace()

@@ -12,6 +12,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protowire"
 
@@ -106,7 +107,7 @@ func (s *survey) run(t *background.Task) {
 }
 
 func (s *survey) askState(ctx context.Context) error {
-	list, err := pb.NewClusterClient(s.conn).MemberList(ctx, &pb.MemberListRequest{})
+	list, err := pb.NewClusterClient(s.conn).MemberList(metadata.AppendToOutgoingContext(ctx, adminpb.MembersHeader, "1"), &pb.MemberListRequest{})
 	if err != nil {
 		return err
 	}

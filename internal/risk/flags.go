@@ -35,6 +35,9 @@ const (
 	// AllowFewerFailures accepts a placement that survives the loss of fewer nodes or zones.
 	AllowFewerFailures Flag = "allow-fewer-failures"
 
+	// AllowLessProtection accepts that a standalone proxy lacks a protection of the members, such as their audit log.
+	AllowLessProtection Flag = "allow-less-protection"
+
 	// AllowLostLeases accepts that leases end or cannot be renewed, which deletes their keys.
 	AllowLostLeases Flag = "allow-lost-leases"
 

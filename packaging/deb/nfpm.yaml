@@ -16,6 +16,7 @@ contents:
   # If a release changes this file, dpkg stops the upgrade and asks everyone who has edited it.
   - {src: "${STAGE}/hawser.yaml", dst: /etc/hawser/hawser.yaml, type: config|noreplace, expand: true}
   - {src: "${STAGE}/hawser.service", dst: /usr/lib/systemd/system/hawser.service, expand: true}
+  - {src: "${STAGE}/hawser-proxy.service", dst: /usr/lib/systemd/system/hawser-proxy.service, expand: true}
   - {src: "${STAGE}/completions/hawser.bash", dst: /usr/share/bash-completion/completions/hawser, expand: true}
   - {src: "${STAGE}/completions/hawser.zsh", dst: /usr/share/zsh/vendor-completions/_hawser, expand: true}
   - {src: "${STAGE}/completions/hawser.fish", dst: /usr/share/fish/vendor_completions.d/hawser.fish, expand: true}

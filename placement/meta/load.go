@@ -99,6 +99,8 @@ func (l loader) take(r row) error {
 		return decode(r, 2, func(m *placementpb.Floor) error {
 			return cmp.Or(r.has(uint64(m.Revision), m.Tenant), l.loadFormerFloor(m))
 		})
+	case proxyRow:
+		return decode(r, 1, func(m *placementpb.Proxy) error { l.Proxies = append(l.Proxies, m); return r.has(m.Id) })
 	case quotaRow:
 		return decode(r, 2, func(m *placementpb.PrefixQuota) error { l.policy.Quotas = append(l.policy.Quotas, m); return nil })
 	case limitRow:

@@ -20,6 +20,7 @@ const (
 	formerFloorRow byte = 'F' // Floor of a removed tenant: revision, tenant
 	holdsRow       byte = 'H' // Holds
 	moveRow        byte = 'M' // FollowState of a tenant: tenant
+	proxyRow       byte = 'P' // Proxy: its id
 	recoveriesRow  byte = 'R' // Recoveries, once there is one
 	timeRow        byte = 'T' // RevisionTimes with one mark: Unix milliseconds
 	authRow        byte = 'a' // AuthHeader

@@ -30,6 +30,8 @@ type State struct {
 	Header
 	// Holds are the holds on history, or nil. They are immutable.
 	Holds *placementpb.Holds
+	// Proxies are the standalone ones.
+	Proxies placementpb.ProxyList
 	// FormerFloors are the floors of removed tenants (R15).
 	FormerFloors tenancy.FormerFloors
 	// Recoveries are those of single ranges (R21), or nil. They are immutable.
@@ -175,6 +177,8 @@ func (s *State) apply(e *entry, cmd placementpb.Command) error {
 		return s.changeAuth(e, c.Auth)
 	case *placementpb.MetaCommand_Policy:
 		return s.changePolicy(e, c.Policy)
+	case *placementpb.MetaCommand_Proxies:
+		return s.changeProxies(e, c.Proxies)
 	case *placementpb.MetaCommand_Alarm:
 		return s.changeAlarm(e, c.Alarm)
 	case *placementpb.MetaCommand_RegisterNode:

@@ -38,6 +38,7 @@ type changes struct {
 	removals unsent[uint64]
 	auth     unsent[*placementpb.AuthChange]
 	floors   unsent[*placementpb.Floor]
+	proxies  unsent[*placementpb.ProxyChange]
 	round    recentChanges
 }
 
@@ -115,6 +116,7 @@ func (c *changes) forgetSent() {
 	c.removals.forget(c.sent)
 	c.auth.forget(c.sent)
 	c.floors.forget(c.sent)
+	c.proxies.forget(c.sent)
 }
 
 // publish notes a committed change to anything but the ranges, under the number newest. The next Ready sends

@@ -81,6 +81,8 @@ func (s *Sequencer) askedForPlacement(n *node, r *placementpb.PlacementRequest) 
 	switch r.Action {
 	case placementpb.PlacementRequest_ACTION_SET_POLICY:
 		reply(s.policy.asked(r))
+	case placementpb.PlacementRequest_ACTION_CHANGE_PROXIES:
+		reply(s.proxyList.asked(r))
 	case placementpb.PlacementRequest_ACTION_LIST_PINS:
 		reply(&placementpb.PlacementResult{Id: r.Id, PinnedRanges: s.directory.pinned()})
 	case placementpb.PlacementRequest_ACTION_LEDGERS, placementpb.PlacementRequest_ACTION_RECOVER:

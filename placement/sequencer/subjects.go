@@ -30,6 +30,7 @@ type subjects struct {
 	leasing        leasing
 	authentication authentication
 	policy         policy
+	proxyList      proxyList
 	compaction     compaction
 	holds          holds
 	times          revisionTimes
@@ -100,6 +101,7 @@ func (s *Sequencer) wireSubjects() {
 		newSecret: s.cfg.NewSecret, history: access.PermitSince(s.committed.Auth().Revision()),
 	}
 	s.policy = policy{states: s.states, drafter: &s.drafter, authentication: &s.authentication}
+	s.proxyList = proxyList{states: s.states, drafter: &s.drafter, changes: &s.changes, authentication: &s.authentication}
 	s.compaction = compaction{
 		states: s.states, drafter: &s.drafter, proposals: &s.proposals, speech: &s.speech, changes: &s.changes, bound: &s.bound,
 		authentication: &s.authentication, holds: &s.holds,
@@ -167,7 +169,11 @@ func (s *Sequencer) fillCut(n *node, cut *placementpb.Cut) {
 	}
 	if !cut.First {
 		cut.Floors = s.changes.floors.after(n.cut)
+		cut.Proxies = s.changes.proxies.after(n.cut)
 		return
+	}
+	if len(st.Proxies) > 0 {
+		cut.Proxies = []*placementpb.ProxyChange{{Set: st.Proxies}}
 	}
 	cut.Floors, cut.Timeline = append(st.Floors().List(), st.FormerFloors...), st.Timeline
 	for _, tenant := range slices.Sorted(maps.Keys(st.Moves)) {

@@ -776,7 +776,9 @@ func (*ListNodesRequest) Descriptor() ([]byte, []int) {
 type ListNodesResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// nodes by id.
-	Nodes         []*NodeInfo `protobuf:"bytes,1,rep,name=nodes,proto3" json:"nodes,omitempty"`
+	Nodes []*NodeInfo `protobuf:"bytes,1,rep,name=nodes,proto3" json:"nodes,omitempty"`
+	// proxies are the standalone ones, by name.
+	Proxies       []*ServerAnswer `protobuf:"bytes,2,rep,name=proxies,proto3" json:"proxies,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -814,6 +816,13 @@ func (*ListNodesResponse) Descriptor() ([]byte, []int) {
 func (x *ListNodesResponse) GetNodes() []*NodeInfo {
 	if x != nil {
 		return x.Nodes
+	}
+	return nil
+}
+
+func (x *ListNodesResponse) GetProxies() []*ServerAnswer {
+	if x != nil {
+		return x.Proxies
 	}
 	return nil
 }
@@ -1648,9 +1657,10 @@ const file_proto_adminpb_admin_proto_rawDesc = "" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\x04R\x06nodeId\"\x18\n" +
 	"\x16TransferLeaderResponse\"\x12\n" +
-	"\x10ListNodesRequest\"C\n" +
+	"\x10ListNodesRequest\"{\n" +
 	"\x11ListNodesResponse\x12.\n" +
-	"\x05nodes\x18\x01 \x03(\v2\x18.hawser.adminpb.NodeInfoR\x05nodes\"\xa7\x03\n" +
+	"\x05nodes\x18\x01 \x03(\v2\x18.hawser.adminpb.NodeInfoR\x05nodes\x126\n" +
+	"\aproxies\x18\x02 \x03(\v2\x1c.hawser.adminpb.ServerAnswerR\aproxies\"\xa7\x03\n" +
 	"\bNodeInfo\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1b\n" +
@@ -1717,7 +1727,7 @@ const file_proto_adminpb_admin_proto_rawDesc = "" +
 	"\n" +
 	"unix_nanos\x18[ \x01(\x03R\tunixNanos\x12%\n" +
 	"\vincarnation\x18\\ \x01(\x04H\x00R\vincarnation\x88\x01\x01B\x0e\n" +
-	"\f_incarnation2\xa5\x16\n" +
+	"\f_incarnation2\xfd\x16\n" +
 	"\x05Admin\x12S\n" +
 	"\n" +
 	"ListRanges\x12!.hawser.adminpb.ListRangesRequest\x1a\".hawser.adminpb.ListRangesResponse\x12\\\n" +
@@ -1739,7 +1749,8 @@ const file_proto_adminpb_admin_proto_rawDesc = "" +
 	"\tDrainNode\x12 .hawser.adminpb.DrainNodeRequest\x1a\x1b.hawser.adminpb.JobProgress\x12J\n" +
 	"\tRebalance\x12 .hawser.adminpb.RebalanceRequest\x1a\x1b.hawser.adminpb.JobProgress\x12\\\n" +
 	"\rPlanRebalance\x12$.hawser.adminpb.PlanRebalanceRequest\x1a%.hawser.adminpb.PlanRebalanceResponse\x12V\n" +
-	"\vUndrainNode\x12\".hawser.adminpb.UndrainNodeRequest\x1a#.hawser.adminpb.UndrainNodeResponse\x12P\n" +
+	"\vUndrainNode\x12\".hawser.adminpb.UndrainNodeRequest\x1a#.hawser.adminpb.UndrainNodeResponse\x12V\n" +
+	"\vRemoveProxy\x12\".hawser.adminpb.RemoveProxyRequest\x1a#.hawser.adminpb.RemoveProxyResponse\x12P\n" +
 	"\tCancelJob\x12 .hawser.adminpb.CancelJobRequest\x1a!.hawser.adminpb.CancelJobResponse\x12R\n" +
 	"\rScatterRanges\x12$.hawser.adminpb.ScatterRangesRequest\x1a\x1b.hawser.adminpb.JobProgress\x12J\n" +
 	"\aSetRule\x12\x1e.hawser.adminpb.SetRuleRequest\x1a\x1f.hawser.adminpb.PlacementChange\x12P\n" +
@@ -1799,49 +1810,52 @@ var file_proto_adminpb_admin_proto_goTypes = []any{
 	nil,                              // 23: hawser.adminpb.ListRangesResponse.NodesEntry
 	nil,                              // 24: hawser.adminpb.ListJobsResponse.NodesEntry
 	(*rangepb.RangeDescriptor)(nil),  // 25: hawser.rangepb.RangeDescriptor
-	(*PlannerJob)(nil),               // 26: hawser.adminpb.PlannerJob
-	(*BackupRequest)(nil),            // 27: hawser.adminpb.BackupRequest
-	(*ClusterStatusRequest)(nil),     // 28: hawser.adminpb.ClusterStatusRequest
-	(*GetSettingsRequest)(nil),       // 29: hawser.adminpb.GetSettingsRequest
-	(*SetSettingsRequest)(nil),       // 30: hawser.adminpb.SetSettingsRequest
-	(*MoveRangeRequest)(nil),         // 31: hawser.adminpb.MoveRangeRequest
-	(*MergeRangeRequest)(nil),        // 32: hawser.adminpb.MergeRangeRequest
-	(*DrainNodeRequest)(nil),         // 33: hawser.adminpb.DrainNodeRequest
-	(*RebalanceRequest)(nil),         // 34: hawser.adminpb.RebalanceRequest
-	(*PlanRebalanceRequest)(nil),     // 35: hawser.adminpb.PlanRebalanceRequest
-	(*UndrainNodeRequest)(nil),       // 36: hawser.adminpb.UndrainNodeRequest
-	(*CancelJobRequest)(nil),         // 37: hawser.adminpb.CancelJobRequest
-	(*ScatterRangesRequest)(nil),     // 38: hawser.adminpb.ScatterRangesRequest
-	(*SetRuleRequest)(nil),           // 39: hawser.adminpb.SetRuleRequest
-	(*RemoveRuleRequest)(nil),        // 40: hawser.adminpb.RemoveRuleRequest
-	(*LabelNodeRequest)(nil),         // 41: hawser.adminpb.LabelNodeRequest
-	(*ListRulesRequest)(nil),         // 42: hawser.adminpb.ListRulesRequest
-	(*CheckRangesRequest)(nil),       // 43: hawser.adminpb.CheckRangesRequest
-	(*PlanRangeRecoveryRequest)(nil), // 44: hawser.adminpb.PlanRangeRecoveryRequest
-	(*RecoverRangeRequest)(nil),      // 45: hawser.adminpb.RecoverRangeRequest
-	(*UsageRequest)(nil),             // 46: hawser.adminpb.UsageRequest
-	(*TopRequest)(nil),               // 47: hawser.adminpb.TopRequest
-	(*HeatMapRequest)(nil),           // 48: hawser.adminpb.HeatMapRequest
-	(*RangeMapRequest)(nil),          // 49: hawser.adminpb.RangeMapRequest
-	(*DiagnoseRequest)(nil),          // 50: hawser.adminpb.DiagnoseRequest
-	(*UserConnectionsRequest)(nil),   // 51: hawser.adminpb.UserConnectionsRequest
-	(*BackupResponse)(nil),           // 52: hawser.adminpb.BackupResponse
-	(*ClusterStatusResponse)(nil),    // 53: hawser.adminpb.ClusterStatusResponse
-	(*SettingsResponse)(nil),         // 54: hawser.adminpb.SettingsResponse
-	(*JobProgress)(nil),              // 55: hawser.adminpb.JobProgress
-	(*PlanRebalanceResponse)(nil),    // 56: hawser.adminpb.PlanRebalanceResponse
-	(*UndrainNodeResponse)(nil),      // 57: hawser.adminpb.UndrainNodeResponse
-	(*CancelJobResponse)(nil),        // 58: hawser.adminpb.CancelJobResponse
-	(*PlacementChange)(nil),          // 59: hawser.adminpb.PlacementChange
-	(*ListRulesResponse)(nil),        // 60: hawser.adminpb.ListRulesResponse
-	(*CheckRangesResponse)(nil),      // 61: hawser.adminpb.CheckRangesResponse
-	(*RangeRecovery)(nil),            // 62: hawser.adminpb.RangeRecovery
-	(*UsageResponse)(nil),            // 63: hawser.adminpb.UsageResponse
-	(*TopResponse)(nil),              // 64: hawser.adminpb.TopResponse
-	(*HeatMapResponse)(nil),          // 65: hawser.adminpb.HeatMapResponse
-	(*RangeMapResponse)(nil),         // 66: hawser.adminpb.RangeMapResponse
-	(*DiagnoseResponse)(nil),         // 67: hawser.adminpb.DiagnoseResponse
-	(*UserConnectionsResponse)(nil),  // 68: hawser.adminpb.UserConnectionsResponse
+	(*ServerAnswer)(nil),             // 26: hawser.adminpb.ServerAnswer
+	(*PlannerJob)(nil),               // 27: hawser.adminpb.PlannerJob
+	(*BackupRequest)(nil),            // 28: hawser.adminpb.BackupRequest
+	(*ClusterStatusRequest)(nil),     // 29: hawser.adminpb.ClusterStatusRequest
+	(*GetSettingsRequest)(nil),       // 30: hawser.adminpb.GetSettingsRequest
+	(*SetSettingsRequest)(nil),       // 31: hawser.adminpb.SetSettingsRequest
+	(*MoveRangeRequest)(nil),         // 32: hawser.adminpb.MoveRangeRequest
+	(*MergeRangeRequest)(nil),        // 33: hawser.adminpb.MergeRangeRequest
+	(*DrainNodeRequest)(nil),         // 34: hawser.adminpb.DrainNodeRequest
+	(*RebalanceRequest)(nil),         // 35: hawser.adminpb.RebalanceRequest
+	(*PlanRebalanceRequest)(nil),     // 36: hawser.adminpb.PlanRebalanceRequest
+	(*UndrainNodeRequest)(nil),       // 37: hawser.adminpb.UndrainNodeRequest
+	(*RemoveProxyRequest)(nil),       // 38: hawser.adminpb.RemoveProxyRequest
+	(*CancelJobRequest)(nil),         // 39: hawser.adminpb.CancelJobRequest
+	(*ScatterRangesRequest)(nil),     // 40: hawser.adminpb.ScatterRangesRequest
+	(*SetRuleRequest)(nil),           // 41: hawser.adminpb.SetRuleRequest
+	(*RemoveRuleRequest)(nil),        // 42: hawser.adminpb.RemoveRuleRequest
+	(*LabelNodeRequest)(nil),         // 43: hawser.adminpb.LabelNodeRequest
+	(*ListRulesRequest)(nil),         // 44: hawser.adminpb.ListRulesRequest
+	(*CheckRangesRequest)(nil),       // 45: hawser.adminpb.CheckRangesRequest
+	(*PlanRangeRecoveryRequest)(nil), // 46: hawser.adminpb.PlanRangeRecoveryRequest
+	(*RecoverRangeRequest)(nil),      // 47: hawser.adminpb.RecoverRangeRequest
+	(*UsageRequest)(nil),             // 48: hawser.adminpb.UsageRequest
+	(*TopRequest)(nil),               // 49: hawser.adminpb.TopRequest
+	(*HeatMapRequest)(nil),           // 50: hawser.adminpb.HeatMapRequest
+	(*RangeMapRequest)(nil),          // 51: hawser.adminpb.RangeMapRequest
+	(*DiagnoseRequest)(nil),          // 52: hawser.adminpb.DiagnoseRequest
+	(*UserConnectionsRequest)(nil),   // 53: hawser.adminpb.UserConnectionsRequest
+	(*BackupResponse)(nil),           // 54: hawser.adminpb.BackupResponse
+	(*ClusterStatusResponse)(nil),    // 55: hawser.adminpb.ClusterStatusResponse
+	(*SettingsResponse)(nil),         // 56: hawser.adminpb.SettingsResponse
+	(*JobProgress)(nil),              // 57: hawser.adminpb.JobProgress
+	(*PlanRebalanceResponse)(nil),    // 58: hawser.adminpb.PlanRebalanceResponse
+	(*UndrainNodeResponse)(nil),      // 59: hawser.adminpb.UndrainNodeResponse
+	(*RemoveProxyResponse)(nil),      // 60: hawser.adminpb.RemoveProxyResponse
+	(*CancelJobResponse)(nil),        // 61: hawser.adminpb.CancelJobResponse
+	(*PlacementChange)(nil),          // 62: hawser.adminpb.PlacementChange
+	(*ListRulesResponse)(nil),        // 63: hawser.adminpb.ListRulesResponse
+	(*CheckRangesResponse)(nil),      // 64: hawser.adminpb.CheckRangesResponse
+	(*RangeRecovery)(nil),            // 65: hawser.adminpb.RangeRecovery
+	(*UsageResponse)(nil),            // 66: hawser.adminpb.UsageResponse
+	(*TopResponse)(nil),              // 67: hawser.adminpb.TopResponse
+	(*HeatMapResponse)(nil),          // 68: hawser.adminpb.HeatMapResponse
+	(*RangeMapResponse)(nil),         // 69: hawser.adminpb.RangeMapResponse
+	(*DiagnoseResponse)(nil),         // 70: hawser.adminpb.DiagnoseResponse
+	(*UserConnectionsResponse)(nil),  // 71: hawser.adminpb.UserConnectionsResponse
 }
 var file_proto_adminpb_admin_proto_depIdxs = []int32{
 	2,  // 0: hawser.adminpb.ListRangesResponse.ranges:type_name -> hawser.adminpb.RangeInfo
@@ -1852,83 +1866,86 @@ var file_proto_adminpb_admin_proto_depIdxs = []int32{
 	25, // 5: hawser.adminpb.SplitRangeResponse.left:type_name -> hawser.rangepb.RangeDescriptor
 	25, // 6: hawser.adminpb.SplitRangeResponse.right:type_name -> hawser.rangepb.RangeDescriptor
 	12, // 7: hawser.adminpb.ListNodesResponse.nodes:type_name -> hawser.adminpb.NodeInfo
-	15, // 8: hawser.adminpb.UpgradeStatusResponse.members:type_name -> hawser.adminpb.MemberVersion
-	20, // 9: hawser.adminpb.ListJobsResponse.jobs:type_name -> hawser.adminpb.JobInfo
-	26, // 10: hawser.adminpb.ListJobsResponse.planner_jobs:type_name -> hawser.adminpb.PlannerJob
-	24, // 11: hawser.adminpb.ListJobsResponse.nodes:type_name -> hawser.adminpb.ListJobsResponse.NodesEntry
-	0,  // 12: hawser.adminpb.Admin.ListRanges:input_type -> hawser.adminpb.ListRangesRequest
-	3,  // 13: hawser.adminpb.Admin.DescribeRange:input_type -> hawser.adminpb.DescribeRangeRequest
-	6,  // 14: hawser.adminpb.Admin.SplitRange:input_type -> hawser.adminpb.SplitRangeRequest
-	8,  // 15: hawser.adminpb.Admin.TransferLeader:input_type -> hawser.adminpb.TransferLeaderRequest
-	10, // 16: hawser.adminpb.Admin.ListNodes:input_type -> hawser.adminpb.ListNodesRequest
-	13, // 17: hawser.adminpb.Admin.UpgradeStatus:input_type -> hawser.adminpb.UpgradeStatusRequest
-	16, // 18: hawser.adminpb.Admin.FinishUpgrade:input_type -> hawser.adminpb.FinishUpgradeRequest
-	18, // 19: hawser.adminpb.Admin.ListJobs:input_type -> hawser.adminpb.ListJobsRequest
-	27, // 20: hawser.adminpb.Admin.Backup:input_type -> hawser.adminpb.BackupRequest
-	28, // 21: hawser.adminpb.Admin.ClusterStatus:input_type -> hawser.adminpb.ClusterStatusRequest
-	29, // 22: hawser.adminpb.Admin.GetSettings:input_type -> hawser.adminpb.GetSettingsRequest
-	30, // 23: hawser.adminpb.Admin.SetSettings:input_type -> hawser.adminpb.SetSettingsRequest
-	31, // 24: hawser.adminpb.Admin.MoveRange:input_type -> hawser.adminpb.MoveRangeRequest
-	32, // 25: hawser.adminpb.Admin.MergeRange:input_type -> hawser.adminpb.MergeRangeRequest
-	33, // 26: hawser.adminpb.Admin.DrainNode:input_type -> hawser.adminpb.DrainNodeRequest
-	34, // 27: hawser.adminpb.Admin.Rebalance:input_type -> hawser.adminpb.RebalanceRequest
-	35, // 28: hawser.adminpb.Admin.PlanRebalance:input_type -> hawser.adminpb.PlanRebalanceRequest
-	36, // 29: hawser.adminpb.Admin.UndrainNode:input_type -> hawser.adminpb.UndrainNodeRequest
-	37, // 30: hawser.adminpb.Admin.CancelJob:input_type -> hawser.adminpb.CancelJobRequest
-	38, // 31: hawser.adminpb.Admin.ScatterRanges:input_type -> hawser.adminpb.ScatterRangesRequest
-	39, // 32: hawser.adminpb.Admin.SetRule:input_type -> hawser.adminpb.SetRuleRequest
-	40, // 33: hawser.adminpb.Admin.RemoveRule:input_type -> hawser.adminpb.RemoveRuleRequest
-	41, // 34: hawser.adminpb.Admin.LabelNode:input_type -> hawser.adminpb.LabelNodeRequest
-	42, // 35: hawser.adminpb.Admin.ListRules:input_type -> hawser.adminpb.ListRulesRequest
-	43, // 36: hawser.adminpb.Admin.CheckRanges:input_type -> hawser.adminpb.CheckRangesRequest
-	44, // 37: hawser.adminpb.Admin.PlanRangeRecovery:input_type -> hawser.adminpb.PlanRangeRecoveryRequest
-	45, // 38: hawser.adminpb.Admin.RecoverRange:input_type -> hawser.adminpb.RecoverRangeRequest
-	46, // 39: hawser.adminpb.Admin.Usage:input_type -> hawser.adminpb.UsageRequest
-	47, // 40: hawser.adminpb.Admin.Top:input_type -> hawser.adminpb.TopRequest
-	48, // 41: hawser.adminpb.Admin.HeatMap:input_type -> hawser.adminpb.HeatMapRequest
-	49, // 42: hawser.adminpb.Admin.RangeMap:input_type -> hawser.adminpb.RangeMapRequest
-	50, // 43: hawser.adminpb.Admin.Diagnose:input_type -> hawser.adminpb.DiagnoseRequest
-	51, // 44: hawser.adminpb.Admin.UserConnections:input_type -> hawser.adminpb.UserConnectionsRequest
-	21, // 45: hawser.adminpb.Admin.ServerInfo:input_type -> hawser.adminpb.ServerInfoRequest
-	1,  // 46: hawser.adminpb.Admin.ListRanges:output_type -> hawser.adminpb.ListRangesResponse
-	4,  // 47: hawser.adminpb.Admin.DescribeRange:output_type -> hawser.adminpb.DescribeRangeResponse
-	7,  // 48: hawser.adminpb.Admin.SplitRange:output_type -> hawser.adminpb.SplitRangeResponse
-	9,  // 49: hawser.adminpb.Admin.TransferLeader:output_type -> hawser.adminpb.TransferLeaderResponse
-	11, // 50: hawser.adminpb.Admin.ListNodes:output_type -> hawser.adminpb.ListNodesResponse
-	14, // 51: hawser.adminpb.Admin.UpgradeStatus:output_type -> hawser.adminpb.UpgradeStatusResponse
-	17, // 52: hawser.adminpb.Admin.FinishUpgrade:output_type -> hawser.adminpb.FinishUpgradeResponse
-	19, // 53: hawser.adminpb.Admin.ListJobs:output_type -> hawser.adminpb.ListJobsResponse
-	52, // 54: hawser.adminpb.Admin.Backup:output_type -> hawser.adminpb.BackupResponse
-	53, // 55: hawser.adminpb.Admin.ClusterStatus:output_type -> hawser.adminpb.ClusterStatusResponse
-	54, // 56: hawser.adminpb.Admin.GetSettings:output_type -> hawser.adminpb.SettingsResponse
-	54, // 57: hawser.adminpb.Admin.SetSettings:output_type -> hawser.adminpb.SettingsResponse
-	55, // 58: hawser.adminpb.Admin.MoveRange:output_type -> hawser.adminpb.JobProgress
-	55, // 59: hawser.adminpb.Admin.MergeRange:output_type -> hawser.adminpb.JobProgress
-	55, // 60: hawser.adminpb.Admin.DrainNode:output_type -> hawser.adminpb.JobProgress
-	55, // 61: hawser.adminpb.Admin.Rebalance:output_type -> hawser.adminpb.JobProgress
-	56, // 62: hawser.adminpb.Admin.PlanRebalance:output_type -> hawser.adminpb.PlanRebalanceResponse
-	57, // 63: hawser.adminpb.Admin.UndrainNode:output_type -> hawser.adminpb.UndrainNodeResponse
-	58, // 64: hawser.adminpb.Admin.CancelJob:output_type -> hawser.adminpb.CancelJobResponse
-	55, // 65: hawser.adminpb.Admin.ScatterRanges:output_type -> hawser.adminpb.JobProgress
-	59, // 66: hawser.adminpb.Admin.SetRule:output_type -> hawser.adminpb.PlacementChange
-	59, // 67: hawser.adminpb.Admin.RemoveRule:output_type -> hawser.adminpb.PlacementChange
-	59, // 68: hawser.adminpb.Admin.LabelNode:output_type -> hawser.adminpb.PlacementChange
-	60, // 69: hawser.adminpb.Admin.ListRules:output_type -> hawser.adminpb.ListRulesResponse
-	61, // 70: hawser.adminpb.Admin.CheckRanges:output_type -> hawser.adminpb.CheckRangesResponse
-	62, // 71: hawser.adminpb.Admin.PlanRangeRecovery:output_type -> hawser.adminpb.RangeRecovery
-	62, // 72: hawser.adminpb.Admin.RecoverRange:output_type -> hawser.adminpb.RangeRecovery
-	63, // 73: hawser.adminpb.Admin.Usage:output_type -> hawser.adminpb.UsageResponse
-	64, // 74: hawser.adminpb.Admin.Top:output_type -> hawser.adminpb.TopResponse
-	65, // 75: hawser.adminpb.Admin.HeatMap:output_type -> hawser.adminpb.HeatMapResponse
-	66, // 76: hawser.adminpb.Admin.RangeMap:output_type -> hawser.adminpb.RangeMapResponse
-	67, // 77: hawser.adminpb.Admin.Diagnose:output_type -> hawser.adminpb.DiagnoseResponse
-	68, // 78: hawser.adminpb.Admin.UserConnections:output_type -> hawser.adminpb.UserConnectionsResponse
-	22, // 79: hawser.adminpb.Admin.ServerInfo:output_type -> hawser.adminpb.ServerInfoResponse
-	46, // [46:80] is the sub-list for method output_type
-	12, // [12:46] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	26, // 8: hawser.adminpb.ListNodesResponse.proxies:type_name -> hawser.adminpb.ServerAnswer
+	15, // 9: hawser.adminpb.UpgradeStatusResponse.members:type_name -> hawser.adminpb.MemberVersion
+	20, // 10: hawser.adminpb.ListJobsResponse.jobs:type_name -> hawser.adminpb.JobInfo
+	27, // 11: hawser.adminpb.ListJobsResponse.planner_jobs:type_name -> hawser.adminpb.PlannerJob
+	24, // 12: hawser.adminpb.ListJobsResponse.nodes:type_name -> hawser.adminpb.ListJobsResponse.NodesEntry
+	0,  // 13: hawser.adminpb.Admin.ListRanges:input_type -> hawser.adminpb.ListRangesRequest
+	3,  // 14: hawser.adminpb.Admin.DescribeRange:input_type -> hawser.adminpb.DescribeRangeRequest
+	6,  // 15: hawser.adminpb.Admin.SplitRange:input_type -> hawser.adminpb.SplitRangeRequest
+	8,  // 16: hawser.adminpb.Admin.TransferLeader:input_type -> hawser.adminpb.TransferLeaderRequest
+	10, // 17: hawser.adminpb.Admin.ListNodes:input_type -> hawser.adminpb.ListNodesRequest
+	13, // 18: hawser.adminpb.Admin.UpgradeStatus:input_type -> hawser.adminpb.UpgradeStatusRequest
+	16, // 19: hawser.adminpb.Admin.FinishUpgrade:input_type -> hawser.adminpb.FinishUpgradeRequest
+	18, // 20: hawser.adminpb.Admin.ListJobs:input_type -> hawser.adminpb.ListJobsRequest
+	28, // 21: hawser.adminpb.Admin.Backup:input_type -> hawser.adminpb.BackupRequest
+	29, // 22: hawser.adminpb.Admin.ClusterStatus:input_type -> hawser.adminpb.ClusterStatusRequest
+	30, // 23: hawser.adminpb.Admin.GetSettings:input_type -> hawser.adminpb.GetSettingsRequest
+	31, // 24: hawser.adminpb.Admin.SetSettings:input_type -> hawser.adminpb.SetSettingsRequest
+	32, // 25: hawser.adminpb.Admin.MoveRange:input_type -> hawser.adminpb.MoveRangeRequest
+	33, // 26: hawser.adminpb.Admin.MergeRange:input_type -> hawser.adminpb.MergeRangeRequest
+	34, // 27: hawser.adminpb.Admin.DrainNode:input_type -> hawser.adminpb.DrainNodeRequest
+	35, // 28: hawser.adminpb.Admin.Rebalance:input_type -> hawser.adminpb.RebalanceRequest
+	36, // 29: hawser.adminpb.Admin.PlanRebalance:input_type -> hawser.adminpb.PlanRebalanceRequest
+	37, // 30: hawser.adminpb.Admin.UndrainNode:input_type -> hawser.adminpb.UndrainNodeRequest
+	38, // 31: hawser.adminpb.Admin.RemoveProxy:input_type -> hawser.adminpb.RemoveProxyRequest
+	39, // 32: hawser.adminpb.Admin.CancelJob:input_type -> hawser.adminpb.CancelJobRequest
+	40, // 33: hawser.adminpb.Admin.ScatterRanges:input_type -> hawser.adminpb.ScatterRangesRequest
+	41, // 34: hawser.adminpb.Admin.SetRule:input_type -> hawser.adminpb.SetRuleRequest
+	42, // 35: hawser.adminpb.Admin.RemoveRule:input_type -> hawser.adminpb.RemoveRuleRequest
+	43, // 36: hawser.adminpb.Admin.LabelNode:input_type -> hawser.adminpb.LabelNodeRequest
+	44, // 37: hawser.adminpb.Admin.ListRules:input_type -> hawser.adminpb.ListRulesRequest
+	45, // 38: hawser.adminpb.Admin.CheckRanges:input_type -> hawser.adminpb.CheckRangesRequest
+	46, // 39: hawser.adminpb.Admin.PlanRangeRecovery:input_type -> hawser.adminpb.PlanRangeRecoveryRequest
+	47, // 40: hawser.adminpb.Admin.RecoverRange:input_type -> hawser.adminpb.RecoverRangeRequest
+	48, // 41: hawser.adminpb.Admin.Usage:input_type -> hawser.adminpb.UsageRequest
+	49, // 42: hawser.adminpb.Admin.Top:input_type -> hawser.adminpb.TopRequest
+	50, // 43: hawser.adminpb.Admin.HeatMap:input_type -> hawser.adminpb.HeatMapRequest
+	51, // 44: hawser.adminpb.Admin.RangeMap:input_type -> hawser.adminpb.RangeMapRequest
+	52, // 45: hawser.adminpb.Admin.Diagnose:input_type -> hawser.adminpb.DiagnoseRequest
+	53, // 46: hawser.adminpb.Admin.UserConnections:input_type -> hawser.adminpb.UserConnectionsRequest
+	21, // 47: hawser.adminpb.Admin.ServerInfo:input_type -> hawser.adminpb.ServerInfoRequest
+	1,  // 48: hawser.adminpb.Admin.ListRanges:output_type -> hawser.adminpb.ListRangesResponse
+	4,  // 49: hawser.adminpb.Admin.DescribeRange:output_type -> hawser.adminpb.DescribeRangeResponse
+	7,  // 50: hawser.adminpb.Admin.SplitRange:output_type -> hawser.adminpb.SplitRangeResponse
+	9,  // 51: hawser.adminpb.Admin.TransferLeader:output_type -> hawser.adminpb.TransferLeaderResponse
+	11, // 52: hawser.adminpb.Admin.ListNodes:output_type -> hawser.adminpb.ListNodesResponse
+	14, // 53: hawser.adminpb.Admin.UpgradeStatus:output_type -> hawser.adminpb.UpgradeStatusResponse
+	17, // 54: hawser.adminpb.Admin.FinishUpgrade:output_type -> hawser.adminpb.FinishUpgradeResponse
+	19, // 55: hawser.adminpb.Admin.ListJobs:output_type -> hawser.adminpb.ListJobsResponse
+	54, // 56: hawser.adminpb.Admin.Backup:output_type -> hawser.adminpb.BackupResponse
+	55, // 57: hawser.adminpb.Admin.ClusterStatus:output_type -> hawser.adminpb.ClusterStatusResponse
+	56, // 58: hawser.adminpb.Admin.GetSettings:output_type -> hawser.adminpb.SettingsResponse
+	56, // 59: hawser.adminpb.Admin.SetSettings:output_type -> hawser.adminpb.SettingsResponse
+	57, // 60: hawser.adminpb.Admin.MoveRange:output_type -> hawser.adminpb.JobProgress
+	57, // 61: hawser.adminpb.Admin.MergeRange:output_type -> hawser.adminpb.JobProgress
+	57, // 62: hawser.adminpb.Admin.DrainNode:output_type -> hawser.adminpb.JobProgress
+	57, // 63: hawser.adminpb.Admin.Rebalance:output_type -> hawser.adminpb.JobProgress
+	58, // 64: hawser.adminpb.Admin.PlanRebalance:output_type -> hawser.adminpb.PlanRebalanceResponse
+	59, // 65: hawser.adminpb.Admin.UndrainNode:output_type -> hawser.adminpb.UndrainNodeResponse
+	60, // 66: hawser.adminpb.Admin.RemoveProxy:output_type -> hawser.adminpb.RemoveProxyResponse
+	61, // 67: hawser.adminpb.Admin.CancelJob:output_type -> hawser.adminpb.CancelJobResponse
+	57, // 68: hawser.adminpb.Admin.ScatterRanges:output_type -> hawser.adminpb.JobProgress
+	62, // 69: hawser.adminpb.Admin.SetRule:output_type -> hawser.adminpb.PlacementChange
+	62, // 70: hawser.adminpb.Admin.RemoveRule:output_type -> hawser.adminpb.PlacementChange
+	62, // 71: hawser.adminpb.Admin.LabelNode:output_type -> hawser.adminpb.PlacementChange
+	63, // 72: hawser.adminpb.Admin.ListRules:output_type -> hawser.adminpb.ListRulesResponse
+	64, // 73: hawser.adminpb.Admin.CheckRanges:output_type -> hawser.adminpb.CheckRangesResponse
+	65, // 74: hawser.adminpb.Admin.PlanRangeRecovery:output_type -> hawser.adminpb.RangeRecovery
+	65, // 75: hawser.adminpb.Admin.RecoverRange:output_type -> hawser.adminpb.RangeRecovery
+	66, // 76: hawser.adminpb.Admin.Usage:output_type -> hawser.adminpb.UsageResponse
+	67, // 77: hawser.adminpb.Admin.Top:output_type -> hawser.adminpb.TopResponse
+	68, // 78: hawser.adminpb.Admin.HeatMap:output_type -> hawser.adminpb.HeatMapResponse
+	69, // 79: hawser.adminpb.Admin.RangeMap:output_type -> hawser.adminpb.RangeMapResponse
+	70, // 80: hawser.adminpb.Admin.Diagnose:output_type -> hawser.adminpb.DiagnoseResponse
+	71, // 81: hawser.adminpb.Admin.UserConnections:output_type -> hawser.adminpb.UserConnectionsResponse
+	22, // 82: hawser.adminpb.Admin.ServerInfo:output_type -> hawser.adminpb.ServerInfoResponse
+	48, // [48:83] is the sub-list for method output_type
+	13, // [13:48] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_proto_adminpb_admin_proto_init() }

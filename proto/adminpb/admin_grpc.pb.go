@@ -40,6 +40,7 @@ const (
 	Admin_Rebalance_FullMethodName         = "/hawser.adminpb.Admin/Rebalance"
 	Admin_PlanRebalance_FullMethodName     = "/hawser.adminpb.Admin/PlanRebalance"
 	Admin_UndrainNode_FullMethodName       = "/hawser.adminpb.Admin/UndrainNode"
+	Admin_RemoveProxy_FullMethodName       = "/hawser.adminpb.Admin/RemoveProxy"
 	Admin_CancelJob_FullMethodName         = "/hawser.adminpb.Admin/CancelJob"
 	Admin_ScatterRanges_FullMethodName     = "/hawser.adminpb.Admin/ScatterRanges"
 	Admin_SetRule_FullMethodName           = "/hawser.adminpb.Admin/SetRule"
@@ -114,6 +115,8 @@ type AdminClient interface {
 	PlanRebalance(ctx context.Context, in *PlanRebalanceRequest, opts ...grpc.CallOption) (*PlanRebalanceResponse, error)
 	// UndrainNode lets a node hold replicas again.
 	UndrainNode(ctx context.Context, in *UndrainNodeRequest, opts ...grpc.CallOption) (*UndrainNodeResponse, error)
+	// RemoveProxy makes the cluster forget a standalone proxy. FailedPrecondition: the proxy answers.
+	RemoveProxy(ctx context.Context, in *RemoveProxyRequest, opts ...grpc.CallOption) (*RemoveProxyResponse, error)
 	// CancelJob cancels a job of the planner.
 	CancelJob(ctx context.Context, in *CancelJobRequest, opts ...grpc.CallOption) (*CancelJobResponse, error)
 	// ScatterRanges splits a prefix, and spreads its ranges over the nodes. The caller polls.
@@ -352,6 +355,16 @@ func (c *adminClient) UndrainNode(ctx context.Context, in *UndrainNodeRequest, o
 	return out, nil
 }
 
+func (c *adminClient) RemoveProxy(ctx context.Context, in *RemoveProxyRequest, opts ...grpc.CallOption) (*RemoveProxyResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RemoveProxyResponse)
+	err := c.cc.Invoke(ctx, Admin_RemoveProxy_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *adminClient) CancelJob(ctx context.Context, in *CancelJobRequest, opts ...grpc.CallOption) (*CancelJobResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(CancelJobResponse)
@@ -580,6 +593,8 @@ type AdminServer interface {
 	PlanRebalance(context.Context, *PlanRebalanceRequest) (*PlanRebalanceResponse, error)
 	// UndrainNode lets a node hold replicas again.
 	UndrainNode(context.Context, *UndrainNodeRequest) (*UndrainNodeResponse, error)
+	// RemoveProxy makes the cluster forget a standalone proxy. FailedPrecondition: the proxy answers.
+	RemoveProxy(context.Context, *RemoveProxyRequest) (*RemoveProxyResponse, error)
 	// CancelJob cancels a job of the planner.
 	CancelJob(context.Context, *CancelJobRequest) (*CancelJobResponse, error)
 	// ScatterRanges splits a prefix, and spreads its ranges over the nodes. The caller polls.
@@ -682,6 +697,9 @@ func (UnimplementedAdminServer) PlanRebalance(context.Context, *PlanRebalanceReq
 }
 func (UnimplementedAdminServer) UndrainNode(context.Context, *UndrainNodeRequest) (*UndrainNodeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method UndrainNode not implemented")
+}
+func (UnimplementedAdminServer) RemoveProxy(context.Context, *RemoveProxyRequest) (*RemoveProxyResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RemoveProxy not implemented")
 }
 func (UnimplementedAdminServer) CancelJob(context.Context, *CancelJobRequest) (*CancelJobResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method CancelJob not implemented")
@@ -1069,6 +1087,24 @@ func _Admin_UndrainNode_Handler(srv interface{}, ctx context.Context, dec func(i
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Admin_RemoveProxy_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RemoveProxyRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).RemoveProxy(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_RemoveProxy_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).RemoveProxy(ctx, req.(*RemoveProxyRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Admin_CancelJob_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(CancelJobRequest)
 	if err := dec(in); err != nil {
@@ -1413,6 +1449,10 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "UndrainNode",
 			Handler:    _Admin_UndrainNode_Handler,
+		},
+		{
+			MethodName: "RemoveProxy",
+			Handler:    _Admin_RemoveProxy_Handler,
 		},
 		{
 			MethodName: "CancelJob",

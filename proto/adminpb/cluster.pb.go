@@ -1172,6 +1172,87 @@ func (*UndrainNodeResponse) Descriptor() ([]byte, []int) {
 	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{15}
 }
 
+type RemoveProxyRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// id is that of ListNodesResponse.proxies.
+	Id            uint64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RemoveProxyRequest) Reset() {
+	*x = RemoveProxyRequest{}
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RemoveProxyRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RemoveProxyRequest) ProtoMessage() {}
+
+func (x *RemoveProxyRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RemoveProxyRequest.ProtoReflect.Descriptor instead.
+func (*RemoveProxyRequest) Descriptor() ([]byte, []int) {
+	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *RemoveProxyRequest) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+type RemoveProxyResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RemoveProxyResponse) Reset() {
+	*x = RemoveProxyResponse{}
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RemoveProxyResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RemoveProxyResponse) ProtoMessage() {}
+
+func (x *RemoveProxyResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RemoveProxyResponse.ProtoReflect.Descriptor instead.
+func (*RemoveProxyResponse) Descriptor() ([]byte, []int) {
+	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{17}
+}
+
 type CancelJobRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -1181,7 +1262,7 @@ type CancelJobRequest struct {
 
 func (x *CancelJobRequest) Reset() {
 	*x = CancelJobRequest{}
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[16]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1193,7 +1274,7 @@ func (x *CancelJobRequest) String() string {
 func (*CancelJobRequest) ProtoMessage() {}
 
 func (x *CancelJobRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[16]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1206,7 +1287,7 @@ func (x *CancelJobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelJobRequest.ProtoReflect.Descriptor instead.
 func (*CancelJobRequest) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{16}
+	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *CancelJobRequest) GetId() string {
@@ -1224,7 +1305,7 @@ type CancelJobResponse struct {
 
 func (x *CancelJobResponse) Reset() {
 	*x = CancelJobResponse{}
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[17]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1236,7 +1317,7 @@ func (x *CancelJobResponse) String() string {
 func (*CancelJobResponse) ProtoMessage() {}
 
 func (x *CancelJobResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[17]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1249,7 +1330,7 @@ func (x *CancelJobResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelJobResponse.ProtoReflect.Descriptor instead.
 func (*CancelJobResponse) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{17}
+	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 type ClusterStatusRequest struct {
@@ -1260,7 +1341,7 @@ type ClusterStatusRequest struct {
 
 func (x *ClusterStatusRequest) Reset() {
 	*x = ClusterStatusRequest{}
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[18]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1272,7 +1353,7 @@ func (x *ClusterStatusRequest) String() string {
 func (*ClusterStatusRequest) ProtoMessage() {}
 
 func (x *ClusterStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[18]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1285,7 +1366,7 @@ func (x *ClusterStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatusRequest.ProtoReflect.Descriptor instead.
 func (*ClusterStatusRequest) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{18}
+	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 // ClusterStatusResponse is the state of the cluster as one server sees it. An absent optional
@@ -1349,13 +1430,15 @@ type ClusterStatusResponse struct {
 	Rules []*RuleStatus `protobuf:"bytes,52,rep,name=rules,proto3" json:"rules,omitempty"`
 	// zone_failures_survived is how many zones can fail, whichever they are. It is absent in a cluster without zones.
 	ZoneFailuresSurvived *uint32 `protobuf:"varint,53,opt,name=zone_failures_survived,json=zoneFailuresSurvived,proto3,oneof" json:"zone_failures_survived,omitempty"`
-	unknownFields        protoimpl.UnknownFields
-	sizeCache            protoimpl.SizeCache
+	// proxies are the standalone ones, by name.
+	Proxies       []*ServerAnswer `protobuf:"bytes,60,rep,name=proxies,proto3" json:"proxies,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ClusterStatusResponse) Reset() {
 	*x = ClusterStatusResponse{}
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[19]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1367,7 +1450,7 @@ func (x *ClusterStatusResponse) String() string {
 func (*ClusterStatusResponse) ProtoMessage() {}
 
 func (x *ClusterStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[19]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1380,7 +1463,7 @@ func (x *ClusterStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatusResponse.ProtoReflect.Descriptor instead.
 func (*ClusterStatusResponse) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{19}
+	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ClusterStatusResponse) GetHealth() string {
@@ -1593,6 +1676,13 @@ func (x *ClusterStatusResponse) GetZoneFailuresSurvived() uint32 {
 	return 0
 }
 
+func (x *ClusterStatusResponse) GetProxies() []*ServerAnswer {
+	if x != nil {
+		return x.Proxies
+	}
+	return nil
+}
+
 type TenantMove struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Tenant        string                 `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
@@ -1603,7 +1693,7 @@ type TenantMove struct {
 
 func (x *TenantMove) Reset() {
 	*x = TenantMove{}
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[20]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1615,7 +1705,7 @@ func (x *TenantMove) String() string {
 func (*TenantMove) ProtoMessage() {}
 
 func (x *TenantMove) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[20]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1628,7 +1718,7 @@ func (x *TenantMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantMove.ProtoReflect.Descriptor instead.
 func (*TenantMove) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{20}
+	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *TenantMove) GetTenant() string {
@@ -1664,7 +1754,7 @@ type Bottleneck struct {
 
 func (x *Bottleneck) Reset() {
 	*x = Bottleneck{}
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[21]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1676,7 +1766,7 @@ func (x *Bottleneck) String() string {
 func (*Bottleneck) ProtoMessage() {}
 
 func (x *Bottleneck) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[21]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1689,7 +1779,7 @@ func (x *Bottleneck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bottleneck.ProtoReflect.Descriptor instead.
 func (*Bottleneck) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{21}
+	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Bottleneck) GetNodeId() uint64 {
@@ -1747,7 +1837,7 @@ type FenceStatus struct {
 
 func (x *FenceStatus) Reset() {
 	*x = FenceStatus{}
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[22]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1759,7 +1849,7 @@ func (x *FenceStatus) String() string {
 func (*FenceStatus) ProtoMessage() {}
 
 func (x *FenceStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[22]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1772,7 +1862,7 @@ func (x *FenceStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceStatus.ProtoReflect.Descriptor instead.
 func (*FenceStatus) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{22}
+	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *FenceStatus) GetSequencerNodeId() uint64 {
@@ -1836,7 +1926,7 @@ type NodeStatus struct {
 
 func (x *NodeStatus) Reset() {
 	*x = NodeStatus{}
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[23]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1848,7 +1938,7 @@ func (x *NodeStatus) String() string {
 func (*NodeStatus) ProtoMessage() {}
 
 func (x *NodeStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[23]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1861,7 +1951,7 @@ func (x *NodeStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatus.ProtoReflect.Descriptor instead.
 func (*NodeStatus) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{23}
+	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *NodeStatus) GetNodeId() uint64 {
@@ -2029,7 +2119,7 @@ type Problem struct {
 
 func (x *Problem) Reset() {
 	*x = Problem{}
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[24]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2041,7 +2131,7 @@ func (x *Problem) String() string {
 func (*Problem) ProtoMessage() {}
 
 func (x *Problem) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[24]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2054,7 +2144,7 @@ func (x *Problem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Problem.ProtoReflect.Descriptor instead.
 func (*Problem) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{24}
+	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Problem) GetKind() string {
@@ -2117,7 +2207,7 @@ var File_proto_adminpb_cluster_proto protoreflect.FileDescriptor
 
 const file_proto_adminpb_cluster_proto_rawDesc = "" +
 	"\n" +
-	"\x1bproto/adminpb/cluster.proto\x12\x0ehawser.adminpb\x1a proto/adminpb/backupstatus.proto\x1a\x19proto/adminpb/check.proto\x1a\x1aproto/adminpb/follow.proto\x1a\x19proto/adminpb/rules.proto\x1a\x17proto/adminpb/tls.proto\"\x8d\a\n" +
+	"\x1bproto/adminpb/cluster.proto\x12\x0ehawser.adminpb\x1a proto/adminpb/backupstatus.proto\x1a\x19proto/adminpb/check.proto\x1a\x1aproto/adminpb/follow.proto\x1a\x19proto/adminpb/rules.proto\x1a\x19proto/adminpb/stats.proto\x1a\x17proto/adminpb/tls.proto\"\x8d\a\n" +
 	"\x0fClusterSettings\x12\x1f\n" +
 	"\breplicas\x18\x01 \x01(\rH\x00R\breplicas\x88\x01\x01\x12(\n" +
 	"\rreplicas_auto\x18\a \x01(\bH\x01R\freplicasAuto\x88\x01\x01\x12+\n" +
@@ -2239,11 +2329,14 @@ const file_proto_adminpb_cluster_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"-\n" +
 	"\x12UndrainNodeRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\"\x15\n" +
-	"\x13UndrainNodeResponse\"\"\n" +
+	"\x13UndrainNodeResponse\"$\n" +
+	"\x12RemoveProxyRequest\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\"\x15\n" +
+	"\x13RemoveProxyResponse\"\"\n" +
 	"\x10CancelJobRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"\x13\n" +
 	"\x11CancelJobResponse\"\x16\n" +
-	"\x14ClusterStatusRequest\"\xe6\v\n" +
+	"\x14ClusterStatusRequest\"\x9e\f\n" +
 	"\x15ClusterStatusResponse\x12\x16\n" +
 	"\x06health\x18\x01 \x01(\tR\x06health\x12\x1d\n" +
 	"\n" +
@@ -2279,7 +2372,8 @@ const file_proto_adminpb_cluster_proto_rawDesc = "" +
 	"\x03tls\x182 \x03(\v2\x19.hawser.adminpb.ServerTLSR\x03tls\x123\n" +
 	"\bwarnings\x183 \x03(\v2\x17.hawser.adminpb.ProblemR\bwarnings\x120\n" +
 	"\x05rules\x184 \x03(\v2\x1a.hawser.adminpb.RuleStatusR\x05rules\x129\n" +
-	"\x16zone_failures_survived\x185 \x01(\rH\x06R\x14zoneFailuresSurvived\x88\x01\x01B\b\n" +
+	"\x16zone_failures_survived\x185 \x01(\rH\x06R\x14zoneFailuresSurvived\x88\x01\x01\x126\n" +
+	"\aproxies\x18< \x03(\v2\x1c.hawser.adminpb.ServerAnswerR\aproxiesB\b\n" +
 	"\x06_bytesB\f\n" +
 	"\n" +
 	"_imbalanceB\a\n" +
@@ -2362,7 +2456,7 @@ func file_proto_adminpb_cluster_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_adminpb_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_proto_adminpb_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
+var file_proto_adminpb_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_proto_adminpb_cluster_proto_goTypes = []any{
 	(JobProgress_State)(0),        // 0: hawser.adminpb.JobProgress.State
 	(*ClusterSettings)(nil),       // 1: hawser.adminpb.ClusterSettings
@@ -2381,22 +2475,25 @@ var file_proto_adminpb_cluster_proto_goTypes = []any{
 	(*PlanRebalanceResponse)(nil), // 14: hawser.adminpb.PlanRebalanceResponse
 	(*UndrainNodeRequest)(nil),    // 15: hawser.adminpb.UndrainNodeRequest
 	(*UndrainNodeResponse)(nil),   // 16: hawser.adminpb.UndrainNodeResponse
-	(*CancelJobRequest)(nil),      // 17: hawser.adminpb.CancelJobRequest
-	(*CancelJobResponse)(nil),     // 18: hawser.adminpb.CancelJobResponse
-	(*ClusterStatusRequest)(nil),  // 19: hawser.adminpb.ClusterStatusRequest
-	(*ClusterStatusResponse)(nil), // 20: hawser.adminpb.ClusterStatusResponse
-	(*TenantMove)(nil),            // 21: hawser.adminpb.TenantMove
-	(*Bottleneck)(nil),            // 22: hawser.adminpb.Bottleneck
-	(*FenceStatus)(nil),           // 23: hawser.adminpb.FenceStatus
-	(*NodeStatus)(nil),            // 24: hawser.adminpb.NodeStatus
-	(*Problem)(nil),               // 25: hawser.adminpb.Problem
-	nil,                           // 26: hawser.adminpb.PlanRebalanceResponse.NodesEntry
-	(*PlacementPreview)(nil),      // 27: hawser.adminpb.PlacementPreview
-	(*BackupStatus)(nil),          // 28: hawser.adminpb.BackupStatus
-	(*FollowStatus)(nil),          // 29: hawser.adminpb.FollowStatus
-	(*ScrubStatus)(nil),           // 30: hawser.adminpb.ScrubStatus
-	(*ServerTLS)(nil),             // 31: hawser.adminpb.ServerTLS
-	(*RuleStatus)(nil),            // 32: hawser.adminpb.RuleStatus
+	(*RemoveProxyRequest)(nil),    // 17: hawser.adminpb.RemoveProxyRequest
+	(*RemoveProxyResponse)(nil),   // 18: hawser.adminpb.RemoveProxyResponse
+	(*CancelJobRequest)(nil),      // 19: hawser.adminpb.CancelJobRequest
+	(*CancelJobResponse)(nil),     // 20: hawser.adminpb.CancelJobResponse
+	(*ClusterStatusRequest)(nil),  // 21: hawser.adminpb.ClusterStatusRequest
+	(*ClusterStatusResponse)(nil), // 22: hawser.adminpb.ClusterStatusResponse
+	(*TenantMove)(nil),            // 23: hawser.adminpb.TenantMove
+	(*Bottleneck)(nil),            // 24: hawser.adminpb.Bottleneck
+	(*FenceStatus)(nil),           // 25: hawser.adminpb.FenceStatus
+	(*NodeStatus)(nil),            // 26: hawser.adminpb.NodeStatus
+	(*Problem)(nil),               // 27: hawser.adminpb.Problem
+	nil,                           // 28: hawser.adminpb.PlanRebalanceResponse.NodesEntry
+	(*PlacementPreview)(nil),      // 29: hawser.adminpb.PlacementPreview
+	(*BackupStatus)(nil),          // 30: hawser.adminpb.BackupStatus
+	(*FollowStatus)(nil),          // 31: hawser.adminpb.FollowStatus
+	(*ScrubStatus)(nil),           // 32: hawser.adminpb.ScrubStatus
+	(*ServerTLS)(nil),             // 33: hawser.adminpb.ServerTLS
+	(*RuleStatus)(nil),            // 34: hawser.adminpb.RuleStatus
+	(*ServerAnswer)(nil),          // 35: hawser.adminpb.ServerAnswer
 }
 var file_proto_adminpb_cluster_proto_depIdxs = []int32{
 	2,  // 0: hawser.adminpb.ClusterSettings.tenant_defaults:type_name -> hawser.adminpb.TenantDefaults
@@ -2404,27 +2501,28 @@ var file_proto_adminpb_cluster_proto_depIdxs = []int32{
 	1,  // 2: hawser.adminpb.SettingsResponse.settings:type_name -> hawser.adminpb.ClusterSettings
 	0,  // 3: hawser.adminpb.JobProgress.state:type_name -> hawser.adminpb.JobProgress.State
 	12, // 4: hawser.adminpb.JobProgress.job:type_name -> hawser.adminpb.PlannerJob
-	27, // 5: hawser.adminpb.JobProgress.preview:type_name -> hawser.adminpb.PlacementPreview
+	29, // 5: hawser.adminpb.JobProgress.preview:type_name -> hawser.adminpb.PlacementPreview
 	12, // 6: hawser.adminpb.PlanRebalanceResponse.steps:type_name -> hawser.adminpb.PlannerJob
-	26, // 7: hawser.adminpb.PlanRebalanceResponse.nodes:type_name -> hawser.adminpb.PlanRebalanceResponse.NodesEntry
-	24, // 8: hawser.adminpb.ClusterStatusResponse.nodes:type_name -> hawser.adminpb.NodeStatus
+	28, // 7: hawser.adminpb.PlanRebalanceResponse.nodes:type_name -> hawser.adminpb.PlanRebalanceResponse.NodesEntry
+	26, // 8: hawser.adminpb.ClusterStatusResponse.nodes:type_name -> hawser.adminpb.NodeStatus
 	1,  // 9: hawser.adminpb.ClusterStatusResponse.settings:type_name -> hawser.adminpb.ClusterSettings
-	25, // 10: hawser.adminpb.ClusterStatusResponse.problems:type_name -> hawser.adminpb.Problem
-	23, // 11: hawser.adminpb.ClusterStatusResponse.fence:type_name -> hawser.adminpb.FenceStatus
-	28, // 12: hawser.adminpb.ClusterStatusResponse.backup:type_name -> hawser.adminpb.BackupStatus
-	29, // 13: hawser.adminpb.ClusterStatusResponse.follow:type_name -> hawser.adminpb.FollowStatus
-	30, // 14: hawser.adminpb.ClusterStatusResponse.scrub:type_name -> hawser.adminpb.ScrubStatus
-	22, // 15: hawser.adminpb.ClusterStatusResponse.bottleneck:type_name -> hawser.adminpb.Bottleneck
-	21, // 16: hawser.adminpb.ClusterStatusResponse.tenant_moves:type_name -> hawser.adminpb.TenantMove
-	31, // 17: hawser.adminpb.ClusterStatusResponse.tls:type_name -> hawser.adminpb.ServerTLS
-	25, // 18: hawser.adminpb.ClusterStatusResponse.warnings:type_name -> hawser.adminpb.Problem
-	32, // 19: hawser.adminpb.ClusterStatusResponse.rules:type_name -> hawser.adminpb.RuleStatus
-	29, // 20: hawser.adminpb.TenantMove.status:type_name -> hawser.adminpb.FollowStatus
-	21, // [21:21] is the sub-list for method output_type
-	21, // [21:21] is the sub-list for method input_type
-	21, // [21:21] is the sub-list for extension type_name
-	21, // [21:21] is the sub-list for extension extendee
-	0,  // [0:21] is the sub-list for field type_name
+	27, // 10: hawser.adminpb.ClusterStatusResponse.problems:type_name -> hawser.adminpb.Problem
+	25, // 11: hawser.adminpb.ClusterStatusResponse.fence:type_name -> hawser.adminpb.FenceStatus
+	30, // 12: hawser.adminpb.ClusterStatusResponse.backup:type_name -> hawser.adminpb.BackupStatus
+	31, // 13: hawser.adminpb.ClusterStatusResponse.follow:type_name -> hawser.adminpb.FollowStatus
+	32, // 14: hawser.adminpb.ClusterStatusResponse.scrub:type_name -> hawser.adminpb.ScrubStatus
+	24, // 15: hawser.adminpb.ClusterStatusResponse.bottleneck:type_name -> hawser.adminpb.Bottleneck
+	23, // 16: hawser.adminpb.ClusterStatusResponse.tenant_moves:type_name -> hawser.adminpb.TenantMove
+	33, // 17: hawser.adminpb.ClusterStatusResponse.tls:type_name -> hawser.adminpb.ServerTLS
+	27, // 18: hawser.adminpb.ClusterStatusResponse.warnings:type_name -> hawser.adminpb.Problem
+	34, // 19: hawser.adminpb.ClusterStatusResponse.rules:type_name -> hawser.adminpb.RuleStatus
+	35, // 20: hawser.adminpb.ClusterStatusResponse.proxies:type_name -> hawser.adminpb.ServerAnswer
+	31, // 21: hawser.adminpb.TenantMove.status:type_name -> hawser.adminpb.FollowStatus
+	22, // [22:22] is the sub-list for method output_type
+	22, // [22:22] is the sub-list for method input_type
+	22, // [22:22] is the sub-list for extension type_name
+	22, // [22:22] is the sub-list for extension extendee
+	0,  // [0:22] is the sub-list for field type_name
 }
 
 func init() { file_proto_adminpb_cluster_proto_init() }
@@ -2436,18 +2534,19 @@ func file_proto_adminpb_cluster_proto_init() {
 	file_proto_adminpb_check_proto_init()
 	file_proto_adminpb_follow_proto_init()
 	file_proto_adminpb_rules_proto_init()
+	file_proto_adminpb_stats_proto_init()
 	file_proto_adminpb_tls_proto_init()
 	file_proto_adminpb_cluster_proto_msgTypes[0].OneofWrappers = []any{}
 	file_proto_adminpb_cluster_proto_msgTypes[1].OneofWrappers = []any{}
-	file_proto_adminpb_cluster_proto_msgTypes[19].OneofWrappers = []any{}
-	file_proto_adminpb_cluster_proto_msgTypes[23].OneofWrappers = []any{}
+	file_proto_adminpb_cluster_proto_msgTypes[21].OneofWrappers = []any{}
+	file_proto_adminpb_cluster_proto_msgTypes[25].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_adminpb_cluster_proto_rawDesc), len(file_proto_adminpb_cluster_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   26,
+			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

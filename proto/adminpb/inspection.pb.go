@@ -391,15 +391,19 @@ func (x *MeasureResponse) GetLarge() []*UsageEntry {
 	return nil
 }
 
-// SampleRequest has one of top, heat_map, events and tls, with defaults filled in.
+// SampleRequest has at most one of top, heat_map, events and tls, with defaults filled in.
 type SampleRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId uint64                 `protobuf:"varint,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	// connections, or end_session with the id of a console's login, may take their place.
 	Connections *UserConnectionsRequest `protobuf:"bytes,30,opt,name=connections,proto3" json:"connections,omitempty"`
 	EndSession  string                  `protobuf:"bytes,31,opt,name=end_session,json=endSession,proto3" json:"end_session,omitempty"`
-	Top         *TopRequest             `protobuf:"bytes,2,opt,name=top,proto3" json:"top,omitempty"`
-	HeatMap     *HeatMapRequest         `protobuf:"bytes,3,opt,name=heat_map,json=heatMap,proto3" json:"heat_map,omitempty"`
+	// ending_id comes with a disconnect and with end_session. A server carries out each id once.
+	EndingId uint64 `protobuf:"varint,32,opt,name=ending_id,json=endingId,proto3" json:"ending_id,omitempty"`
+	// revision is the newest that the caller knows.
+	Revision int64           `protobuf:"varint,33,opt,name=revision,proto3" json:"revision,omitempty"`
+	Top      *TopRequest     `protobuf:"bytes,2,opt,name=top,proto3" json:"top,omitempty"`
+	HeatMap  *HeatMapRequest `protobuf:"bytes,3,opt,name=heat_map,json=heatMap,proto3" json:"heat_map,omitempty"`
 	// unix_ms is the caller's time, to which the periods are shifted.
 	UnixMs        int64              `protobuf:"varint,4,opt,name=unix_ms,json=unixMs,proto3" json:"unix_ms,omitempty"`
 	Events        *ListEventsRequest `protobuf:"bytes,5,opt,name=events,proto3" json:"events,omitempty"`
@@ -457,6 +461,20 @@ func (x *SampleRequest) GetEndSession() string {
 		return x.EndSession
 	}
 	return ""
+}
+
+func (x *SampleRequest) GetEndingId() uint64 {
+	if x != nil {
+		return x.EndingId
+	}
+	return 0
+}
+
+func (x *SampleRequest) GetRevision() int64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
 }
 
 func (x *SampleRequest) GetTop() *TopRequest {
@@ -824,13 +842,15 @@ const file_proto_adminpb_inspection_proto_rawDesc = "" +
 	"\x0fMeasureResponse\x12\x18\n" +
 	"\arefused\x18\x01 \x03(\x04R\arefused\x124\n" +
 	"\aentries\x18\x02 \x03(\v2\x1a.hawser.adminpb.UsageEntryR\aentries\x120\n" +
-	"\x05large\x18\x03 \x03(\v2\x1a.hawser.adminpb.UsageEntryR\x05large\"\xe8\x02\n" +
+	"\x05large\x18\x03 \x03(\v2\x1a.hawser.adminpb.UsageEntryR\x05large\"\xa1\x03\n" +
 	"\rSampleRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12H\n" +
 	"\vconnections\x18\x1e \x01(\v2&.hawser.adminpb.UserConnectionsRequestR\vconnections\x12\x1f\n" +
 	"\vend_session\x18\x1f \x01(\tR\n" +
-	"endSession\x12,\n" +
+	"endSession\x12\x1b\n" +
+	"\tending_id\x18  \x01(\x04R\bendingId\x12\x1a\n" +
+	"\brevision\x18! \x01(\x03R\brevision\x12,\n" +
 	"\x03top\x18\x02 \x01(\v2\x1a.hawser.adminpb.TopRequestR\x03top\x129\n" +
 	"\bheat_map\x18\x03 \x01(\v2\x1e.hawser.adminpb.HeatMapRequestR\aheatMap\x12\x17\n" +
 	"\aunix_ms\x18\x04 \x01(\x03R\x06unixMs\x129\n" +

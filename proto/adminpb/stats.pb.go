@@ -94,8 +94,16 @@ type ServerAnswer struct {
 	Error string `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`
 	// calls are those that its own clients made. Only a TopResponse has them.
 	Calls *Calls `protobuf:"bytes,5,opt,name=calls,proto3" json:"calls,omitempty"`
-	// release is that of a proxy which has answered.
-	Release       string `protobuf:"bytes,6,opt,name=release,proto3" json:"release,omitempty"`
+	// release is that of a proxy.
+	Release string `protobuf:"bytes,6,opt,name=release,proto3" json:"release,omitempty"`
+	// The rest is of a proxy too. stopped: it has ended cleanly. Only a list of proxies has such a one.
+	Stopped bool `protobuf:"varint,7,opt,name=stopped,proto3" json:"stopped,omitempty"`
+	// client_urls are those that it advertises.
+	ClientUrls []string `protobuf:"bytes,8,rep,name=client_urls,json=clientUrls,proto3" json:"client_urls,omitempty"`
+	// connections counts those of its clients. lag_revisions is how far its newest revision is behind that of the
+	// server which has asked. Both are absent unless it has answered, and in releases up to 0.9.0.
+	Connections   *uint64 `protobuf:"varint,9,opt,name=connections,proto3,oneof" json:"connections,omitempty"`
+	LagRevisions  *uint64 `protobuf:"varint,10,opt,name=lag_revisions,json=lagRevisions,proto3,oneof" json:"lag_revisions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -170,6 +178,34 @@ func (x *ServerAnswer) GetRelease() string {
 		return x.Release
 	}
 	return ""
+}
+
+func (x *ServerAnswer) GetStopped() bool {
+	if x != nil {
+		return x.Stopped
+	}
+	return false
+}
+
+func (x *ServerAnswer) GetClientUrls() []string {
+	if x != nil {
+		return x.ClientUrls
+	}
+	return nil
+}
+
+func (x *ServerAnswer) GetConnections() uint64 {
+	if x != nil && x.Connections != nil {
+		return *x.Connections
+	}
+	return 0
+}
+
+func (x *ServerAnswer) GetLagRevisions() uint64 {
+	if x != nil && x.LagRevisions != nil {
+		return *x.LagRevisions
+	}
+	return 0
 }
 
 // Calls are those that have ended, whatever their keys. They are counted, not sampled. Releases up to 0.7.0 send none.
@@ -1325,14 +1361,22 @@ var File_proto_adminpb_stats_proto protoreflect.FileDescriptor
 
 const file_proto_adminpb_stats_proto_rawDesc = "" +
 	"\n" +
-	"\x19proto/adminpb/stats.proto\x12\x0ehawser.adminpb\x1a\x19proto/adminpb/quota.proto\x1a\x1aproto/adminpb/tenant.proto\"\xa5\x01\n" +
+	"\x19proto/adminpb/stats.proto\x12\x0ehawser.adminpb\x1a\x19proto/adminpb/quota.proto\x1a\x1aproto/adminpb/tenant.proto\"\xd3\x02\n" +
 	"\fServerAnswer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
 	"\x05proxy\x18\x03 \x01(\bR\x05proxy\x12\x14\n" +
 	"\x05error\x18\x04 \x01(\tR\x05error\x12+\n" +
 	"\x05calls\x18\x05 \x01(\v2\x15.hawser.adminpb.CallsR\x05calls\x12\x18\n" +
-	"\arelease\x18\x06 \x01(\tR\arelease\"\x9e\x01\n" +
+	"\arelease\x18\x06 \x01(\tR\arelease\x12\x18\n" +
+	"\astopped\x18\a \x01(\bR\astopped\x12\x1f\n" +
+	"\vclient_urls\x18\b \x03(\tR\n" +
+	"clientUrls\x12%\n" +
+	"\vconnections\x18\t \x01(\x04H\x00R\vconnections\x88\x01\x01\x12(\n" +
+	"\rlag_revisions\x18\n" +
+	" \x01(\x04H\x01R\flagRevisions\x88\x01\x01B\x0e\n" +
+	"\f_connectionsB\x10\n" +
+	"\x0e_lag_revisions\"\x9e\x01\n" +
 	"\x05Calls\x12/\n" +
 	"\x05reads\x18\x01 \x01(\v2\x19.hawser.adminpb.CallStatsR\x05reads\x121\n" +
 	"\x06writes\x18\x02 \x01(\v2\x19.hawser.adminpb.CallStatsR\x06writes\x121\n" +
@@ -1515,6 +1559,7 @@ func file_proto_adminpb_stats_proto_init() {
 	}
 	file_proto_adminpb_quota_proto_init()
 	file_proto_adminpb_tenant_proto_init()
+	file_proto_adminpb_stats_proto_msgTypes[0].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -2376,7 +2376,9 @@ type Cut struct {
 	// moves, in a first cut, are the follow states of tenants. Later ones come in auth_changes.
 	Moves []*FollowState `protobuf:"bytes,41,rep,name=moves,proto3" json:"moves,omitempty"`
 	// recoveries come with the first cut, if there are any, and with each new one (R21).
-	Recoveries    *Recoveries `protobuf:"bytes,42,opt,name=recoveries,proto3" json:"recoveries,omitempty"`
+	Recoveries *Recoveries `protobuf:"bytes,42,opt,name=recoveries,proto3" json:"recoveries,omitempty"`
+	// proxies are the changes since the cut before, in order. In a first cut they begin with an empty list.
+	Proxies       []*ProxyChange `protobuf:"bytes,180,rep,name=proxies,proto3" json:"proxies,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2568,6 +2570,13 @@ func (x *Cut) GetMoves() []*FollowState {
 func (x *Cut) GetRecoveries() *Recoveries {
 	if x != nil {
 		return x.Recoveries
+	}
+	return nil
+}
+
+func (x *Cut) GetProxies() []*ProxyChange {
+	if x != nil {
+		return x.Proxies
 	}
 	return nil
 }
@@ -8957,6 +8966,7 @@ type MetaCommand struct {
 	//	*MetaCommand_Policy
 	//	*MetaCommand_Follow
 	//	*MetaCommand_RaiseFloors
+	//	*MetaCommand_Proxies
 	Command       isMetaCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -9274,6 +9284,15 @@ func (x *MetaCommand) GetRaiseFloors() *RaiseFloors {
 	return nil
 }
 
+func (x *MetaCommand) GetProxies() *ProxyChange {
+	if x != nil {
+		if x, ok := x.Command.(*MetaCommand_Proxies); ok {
+			return x.Proxies
+		}
+	}
+	return nil
+}
+
 type isMetaCommand_Command interface {
 	isMetaCommand_Command()
 }
@@ -9395,6 +9414,10 @@ type MetaCommand_RaiseFloors struct {
 	RaiseFloors *RaiseFloors `protobuf:"bytes,170,opt,name=raise_floors,json=raiseFloors,proto3,oneof"`
 }
 
+type MetaCommand_Proxies struct {
+	Proxies *ProxyChange `protobuf:"bytes,180,opt,name=proxies,proto3,oneof"`
+}
+
 func (*MetaCommand_Bootstrap) isMetaCommand_Command() {}
 
 func (*MetaCommand_RaiseBound) isMetaCommand_Command() {}
@@ -9452,6 +9475,8 @@ func (*MetaCommand_Policy) isMetaCommand_Command() {}
 func (*MetaCommand_Follow) isMetaCommand_Command() {}
 
 func (*MetaCommand_RaiseFloors) isMetaCommand_Command() {}
+
+func (*MetaCommand_Proxies) isMetaCommand_Command() {}
 
 // Bootstrap makes the first state of a cluster.
 type Bootstrap struct {
@@ -10724,7 +10749,7 @@ var File_proto_placementpb_placement_proto protoreflect.FileDescriptor
 
 const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\n" +
-	"!proto/placementpb/placement.proto\x12\x12hawser.placementpb\x1a\x1eproto/placementpb/backup.proto\x1a\x1dproto/placementpb/clock.proto\x1a$proto/placementpb/confirmation.proto\x1a\x1eproto/placementpb/follow.proto\x1a!proto/placementpb/heartbeat.proto\x1a\x1fproto/placementpb/history.proto\x1a\x1cproto/placementpb/hold.proto\x1a\x1dproto/placementpb/merge.proto\x1a proto/placementpb/planning.proto\x1a\x1eproto/placementpb/policy.proto\x1a proto/placementpb/recovery.proto\x1a\x1dproto/placementpb/rules.proto\x1a\x1eproto/placementpb/tenant.proto\x1a\x1fproto/placementpb/version.proto\x1a\x19proto/rangepb/range.proto\"\xe6\x13\n" +
+	"!proto/placementpb/placement.proto\x12\x12hawser.placementpb\x1a\x1eproto/placementpb/backup.proto\x1a\x1dproto/placementpb/clock.proto\x1a$proto/placementpb/confirmation.proto\x1a\x1eproto/placementpb/follow.proto\x1a!proto/placementpb/heartbeat.proto\x1a\x1fproto/placementpb/history.proto\x1a\x1cproto/placementpb/hold.proto\x1a\x1dproto/placementpb/merge.proto\x1a proto/placementpb/planning.proto\x1a\x1eproto/placementpb/policy.proto\x1a!proto/placementpb/proxylist.proto\x1a proto/placementpb/recovery.proto\x1a\x1dproto/placementpb/rules.proto\x1a\x1eproto/placementpb/tenant.proto\x1a\x1fproto/placementpb/version.proto\x1a\x19proto/rangepb/range.proto\"\xe6\x13\n" +
 	"\vToSequencer\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x17\n" +
@@ -10851,7 +10876,7 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\vmax_version\x18\x14 \x01(\rR\n" +
 	"maxVersion\x12%\n" +
 	"\x0estored_version\x18\x15 \x01(\rR\rstoredVersion\x12\x14\n" +
-	"\x05epoch\x18\x16 \x01(\x04R\x05epoch\"\xfc\b\n" +
+	"\x05epoch\x18\x16 \x01(\x04R\x05epoch\"\xb8\t\n" +
 	"\x03Cut\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x03R\brevision\x12.\n" +
 	"\x05marks\x18\x02 \x03(\v2\x18.hawser.placementpb.MarkR\x05marks\x12A\n" +
@@ -10878,7 +10903,8 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x05moves\x18) \x03(\v2\x1f.hawser.placementpb.FollowStateR\x05moves\x12>\n" +
 	"\n" +
 	"recoveries\x18* \x01(\v2\x1e.hawser.placementpb.RecoveriesR\n" +
-	"recoveries\"=\n" +
+	"recoveries\x12:\n" +
+	"\aproxies\x18\xb4\x01 \x03(\v2\x1f.hawser.placementpb.ProxyChangeR\aproxies\"=\n" +
 	"\x04Mark\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x03R\brevision\"=\n" +
@@ -11378,7 +11404,7 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"dropLeases\x124\n" +
 	"\x04auth\x18\x06 \x01(\v2 .hawser.placementpb.AuthSnapshotR\x04auth\x12\x18\n" +
 	"\acompact\x18\a \x01(\x03R\acompact\x12>\n" +
-	"\rformer_floors\x182 \x03(\v2\x19.hawser.placementpb.FloorR\fformerFloors\"\x8e\x0f\n" +
+	"\rformer_floors\x182 \x03(\v2\x19.hawser.placementpb.FloorR\fformerFloors\"\xcc\x0f\n" +
 	"\vMetaCommand\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12=\n" +
@@ -11415,7 +11441,8 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x05holds\x183 \x01(\v2\x19.hawser.placementpb.HoldsH\x00R\x05holds\x12;\n" +
 	"\x06policy\x18\x82\x01 \x01(\v2 .hawser.placementpb.PolicyChangeH\x00R\x06policy\x12<\n" +
 	"\x06follow\x18\xa0\x01 \x01(\v2!.hawser.placementpb.FollowCommandH\x00R\x06follow\x12E\n" +
-	"\fraise_floors\x18\xaa\x01 \x01(\v2\x1f.hawser.placementpb.RaiseFloorsH\x00R\vraiseFloorsB\t\n" +
+	"\fraise_floors\x18\xaa\x01 \x01(\v2\x1f.hawser.placementpb.RaiseFloorsH\x00R\vraiseFloors\x12<\n" +
+	"\aproxies\x18\xb4\x01 \x01(\v2\x1f.hawser.placementpb.ProxyChangeH\x00R\aproxiesB\t\n" +
 	"\acommand\"\x93\x01\n" +
 	"\tBootstrap\x12\x1d\n" +
 	"\n" +
@@ -11748,27 +11775,28 @@ var file_proto_placementpb_placement_proto_goTypes = []any{
 	(*Floor)(nil),                   // 145: hawser.placementpb.Floor
 	(*FollowState)(nil),             // 146: hawser.placementpb.FollowState
 	(*Recoveries)(nil),              // 147: hawser.placementpb.Recoveries
-	(*Merge)(nil),                   // 148: hawser.placementpb.Merge
-	(*RaiseFloors)(nil),             // 149: hawser.placementpb.RaiseFloors
-	(*UpgradeBlocker)(nil),          // 150: hawser.placementpb.UpgradeBlocker
-	(*TenantChange)(nil),            // 151: hawser.placementpb.TenantChange
-	(*Tenant)(nil),                  // 152: hawser.placementpb.Tenant
-	(*Label)(nil),                   // 153: hawser.placementpb.Label
-	(*Settings)(nil),                // 154: hawser.placementpb.Settings
-	(PlacementOutcome)(0),           // 155: hawser.placementpb.PlacementOutcome
-	(*PlacementJob)(nil),            // 156: hawser.placementpb.PlacementJob
-	(*PlacementStatus)(nil),         // 157: hawser.placementpb.PlacementStatus
-	(*Preview)(nil),                 // 158: hawser.placementpb.Preview
-	(*Risk)(nil),                    // 159: hawser.placementpb.Risk
-	(*Ledgers)(nil),                 // 160: hawser.placementpb.Ledgers
-	(*Recovery)(nil),                // 161: hawser.placementpb.Recovery
-	(*rangepb.ReplicaChange)(nil),   // 162: hawser.rangepb.ReplicaChange
-	(*rangepb.ReplicaProgress)(nil), // 163: hawser.rangepb.ReplicaProgress
-	(*FollowChange)(nil),            // 164: hawser.placementpb.FollowChange
-	(*PinBoundary)(nil),             // 165: hawser.placementpb.PinBoundary
-	(*FastRanges)(nil),              // 166: hawser.placementpb.FastRanges
-	(*RevisionTimes)(nil),           // 167: hawser.placementpb.RevisionTimes
-	(*PolicyChange)(nil),            // 168: hawser.placementpb.PolicyChange
+	(*ProxyChange)(nil),             // 148: hawser.placementpb.ProxyChange
+	(*Merge)(nil),                   // 149: hawser.placementpb.Merge
+	(*RaiseFloors)(nil),             // 150: hawser.placementpb.RaiseFloors
+	(*UpgradeBlocker)(nil),          // 151: hawser.placementpb.UpgradeBlocker
+	(*TenantChange)(nil),            // 152: hawser.placementpb.TenantChange
+	(*Tenant)(nil),                  // 153: hawser.placementpb.Tenant
+	(*Label)(nil),                   // 154: hawser.placementpb.Label
+	(*Settings)(nil),                // 155: hawser.placementpb.Settings
+	(PlacementOutcome)(0),           // 156: hawser.placementpb.PlacementOutcome
+	(*PlacementJob)(nil),            // 157: hawser.placementpb.PlacementJob
+	(*PlacementStatus)(nil),         // 158: hawser.placementpb.PlacementStatus
+	(*Preview)(nil),                 // 159: hawser.placementpb.Preview
+	(*Risk)(nil),                    // 160: hawser.placementpb.Risk
+	(*Ledgers)(nil),                 // 161: hawser.placementpb.Ledgers
+	(*Recovery)(nil),                // 162: hawser.placementpb.Recovery
+	(*rangepb.ReplicaChange)(nil),   // 163: hawser.rangepb.ReplicaChange
+	(*rangepb.ReplicaProgress)(nil), // 164: hawser.rangepb.ReplicaProgress
+	(*FollowChange)(nil),            // 165: hawser.placementpb.FollowChange
+	(*PinBoundary)(nil),             // 166: hawser.placementpb.PinBoundary
+	(*FastRanges)(nil),              // 167: hawser.placementpb.FastRanges
+	(*RevisionTimes)(nil),           // 168: hawser.placementpb.RevisionTimes
+	(*PolicyChange)(nil),            // 169: hawser.placementpb.PolicyChange
 }
 var file_proto_placementpb_placement_proto_depIdxs = []int32{
 	123, // 0: hawser.placementpb.ToSequencer.clock:type_name -> hawser.placementpb.ClockReading
@@ -11858,171 +11886,173 @@ var file_proto_placementpb_placement_proto_depIdxs = []int32{
 	146, // 84: hawser.placementpb.Cut.follow:type_name -> hawser.placementpb.FollowState
 	146, // 85: hawser.placementpb.Cut.moves:type_name -> hawser.placementpb.FollowState
 	147, // 86: hawser.placementpb.Cut.recoveries:type_name -> hawser.placementpb.Recoveries
-	32,  // 87: hawser.placementpb.Registered.decided:type_name -> hawser.placementpb.Decided
-	0,   // 88: hawser.placementpb.Grant.reason:type_name -> hawser.placementpb.RefusalReason
-	23,  // 89: hawser.placementpb.Grant.refusals:type_name -> hawser.placementpb.WriteRefusal
-	0,   // 90: hawser.placementpb.WriteRefusal.reason:type_name -> hawser.placementpb.RefusalReason
-	18,  // 91: hawser.placementpb.Query.ranges:type_name -> hawser.placementpb.RangeEpoch
-	0,   // 92: hawser.placementpb.QueryAnswer.reason:type_name -> hawser.placementpb.RefusalReason
-	139, // 93: hawser.placementpb.QueryAnswer.descriptors:type_name -> hawser.rangepb.RangeDescriptor
-	27,  // 94: hawser.placementpb.Participant.steps:type_name -> hawser.placementpb.Step
-	28,  // 95: hawser.placementpb.Step.owner:type_name -> hawser.placementpb.TxnID
-	28,  // 96: hawser.placementpb.TxnCommit.owner:type_name -> hawser.placementpb.TxnID
-	26,  // 97: hawser.placementpb.TxnCommit.participants:type_name -> hawser.placementpb.Participant
-	28,  // 98: hawser.placementpb.TxnAbort.owner:type_name -> hawser.placementpb.TxnID
-	28,  // 99: hawser.placementpb.TxnResult.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 100: hawser.placementpb.TxnResult.reason:type_name -> hawser.placementpb.RefusalReason
-	33,  // 101: hawser.placementpb.Decided.txn:type_name -> hawser.placementpb.DecidedTxn
-	34,  // 102: hawser.placementpb.Decided.split:type_name -> hawser.placementpb.DecidedSplit
-	148, // 103: hawser.placementpb.Decided.merge:type_name -> hawser.placementpb.Merge
-	28,  // 104: hawser.placementpb.DecidedTxn.owner:type_name -> hawser.placementpb.TxnID
-	27,  // 105: hawser.placementpb.DecidedTxn.steps:type_name -> hawser.placementpb.Step
-	139, // 106: hawser.placementpb.DecidedSplit.left:type_name -> hawser.rangepb.RangeDescriptor
-	139, // 107: hawser.placementpb.DecidedSplit.right:type_name -> hawser.rangepb.RangeDescriptor
-	28,  // 108: hawser.placementpb.Unlatch.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 109: hawser.placementpb.SplitResult.reason:type_name -> hawser.placementpb.RefusalReason
-	139, // 110: hawser.placementpb.SplitResult.left:type_name -> hawser.rangepb.RangeDescriptor
-	139, // 111: hawser.placementpb.SplitResult.right:type_name -> hawser.rangepb.RangeDescriptor
-	149, // 112: hawser.placementpb.CompactRequest.retention:type_name -> hawser.placementpb.RaiseFloors
-	0,   // 113: hawser.placementpb.CompactResult.reason:type_name -> hawser.placementpb.RefusalReason
-	0,   // 114: hawser.placementpb.UpgradeResult.reason:type_name -> hawser.placementpb.RefusalReason
-	150, // 115: hawser.placementpb.UpgradeResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	48,  // 116: hawser.placementpb.AuthRequest.change:type_name -> hawser.placementpb.AuthChange
-	0,   // 117: hawser.placementpb.AuthResult.reason:type_name -> hawser.placementpb.RefusalReason
-	1,   // 118: hawser.placementpb.AuthResult.refusal:type_name -> hawser.placementpb.AuthRefusal
-	49,  // 119: hawser.placementpb.AuthChange.enable:type_name -> hawser.placementpb.AuthEnable
-	50,  // 120: hawser.placementpb.AuthChange.disable:type_name -> hawser.placementpb.AuthDisable
-	51,  // 121: hawser.placementpb.AuthChange.add_user:type_name -> hawser.placementpb.AuthAddUser
-	52,  // 122: hawser.placementpb.AuthChange.delete_user:type_name -> hawser.placementpb.AuthDeleteUser
-	53,  // 123: hawser.placementpb.AuthChange.set_password:type_name -> hawser.placementpb.AuthSetPassword
-	54,  // 124: hawser.placementpb.AuthChange.grant_role:type_name -> hawser.placementpb.AuthGrantRole
-	55,  // 125: hawser.placementpb.AuthChange.revoke_role:type_name -> hawser.placementpb.AuthRevokeRole
-	56,  // 126: hawser.placementpb.AuthChange.add_role:type_name -> hawser.placementpb.AuthAddRole
-	57,  // 127: hawser.placementpb.AuthChange.delete_role:type_name -> hawser.placementpb.AuthDeleteRole
-	58,  // 128: hawser.placementpb.AuthChange.grant_permission:type_name -> hawser.placementpb.AuthGrantPermission
-	59,  // 129: hawser.placementpb.AuthChange.revoke_permission:type_name -> hawser.placementpb.AuthRevokePermission
-	151, // 130: hawser.placementpb.AuthChange.tenant:type_name -> hawser.placementpb.TenantChange
-	60,  // 131: hawser.placementpb.AuthGrantPermission.interval:type_name -> hawser.placementpb.AuthInterval
-	2,   // 132: hawser.placementpb.AuthGrantPermission.access:type_name -> hawser.placementpb.AuthAccess
-	60,  // 133: hawser.placementpb.AuthRevokePermission.interval:type_name -> hawser.placementpb.AuthInterval
-	62,  // 134: hawser.placementpb.AuthSnapshot.header:type_name -> hawser.placementpb.AuthHeader
-	65,  // 135: hawser.placementpb.AuthSnapshot.roles:type_name -> hawser.placementpb.AuthRole
-	66,  // 136: hawser.placementpb.AuthSnapshot.permissions:type_name -> hawser.placementpb.AuthPermission
-	63,  // 137: hawser.placementpb.AuthSnapshot.users:type_name -> hawser.placementpb.AuthUser
-	152, // 138: hawser.placementpb.AuthSnapshot.tenants:type_name -> hawser.placementpb.Tenant
-	75,  // 139: hawser.placementpb.AuthSnapshot.configuration:type_name -> hawser.placementpb.Configuration
-	145, // 140: hawser.placementpb.AuthSnapshot.outside_floors:type_name -> hawser.placementpb.Floor
-	64,  // 141: hawser.placementpb.AuthUser.roles:type_name -> hawser.placementpb.AuthHeldRole
-	64,  // 142: hawser.placementpb.AuthUser.read_only_roles:type_name -> hawser.placementpb.AuthHeldRole
-	60,  // 143: hawser.placementpb.AuthPermission.interval:type_name -> hawser.placementpb.AuthInterval
-	2,   // 144: hawser.placementpb.AuthPermission.access:type_name -> hawser.placementpb.AuthAccess
-	67,  // 145: hawser.placementpb.AlarmList.alarms:type_name -> hawser.placementpb.Alarm
-	4,   // 146: hawser.placementpb.AlarmRequest.action:type_name -> hawser.placementpb.AlarmAction
-	67,  // 147: hawser.placementpb.AlarmRequest.alarm:type_name -> hawser.placementpb.Alarm
-	0,   // 148: hawser.placementpb.AlarmResult.reason:type_name -> hawser.placementpb.RefusalReason
-	68,  // 149: hawser.placementpb.AlarmResult.alarms:type_name -> hawser.placementpb.AlarmList
-	67,  // 150: hawser.placementpb.AlarmChange.alarm:type_name -> hawser.placementpb.Alarm
-	5,   // 151: hawser.placementpb.Node.role:type_name -> hawser.placementpb.MemberRole
-	153, // 152: hawser.placementpb.Node.labels:type_name -> hawser.placementpb.Label
-	153, // 153: hawser.placementpb.Node.configured_labels:type_name -> hawser.placementpb.Label
-	72,  // 154: hawser.placementpb.NodeList.nodes:type_name -> hawser.placementpb.Node
-	74,  // 155: hawser.placementpb.NodeList.header:type_name -> hawser.placementpb.MembershipHeader
-	154, // 156: hawser.placementpb.MembershipHeader.settings:type_name -> hawser.placementpb.Settings
-	154, // 157: hawser.placementpb.Configuration.settings:type_name -> hawser.placementpb.Settings
-	144, // 158: hawser.placementpb.Configuration.policy:type_name -> hawser.placementpb.Policy
-	72,  // 159: hawser.placementpb.Configuration.members:type_name -> hawser.placementpb.Node
-	0,   // 160: hawser.placementpb.PlacementResult.reason:type_name -> hawser.placementpb.RefusalReason
-	155, // 161: hawser.placementpb.PlacementResult.outcome:type_name -> hawser.placementpb.PlacementOutcome
-	156, // 162: hawser.placementpb.PlacementResult.job:type_name -> hawser.placementpb.PlacementJob
-	156, // 163: hawser.placementpb.PlacementResult.plan:type_name -> hawser.placementpb.PlacementJob
-	157, // 164: hawser.placementpb.PlacementResult.status:type_name -> hawser.placementpb.PlacementStatus
-	158, // 165: hawser.placementpb.PlacementResult.preview:type_name -> hawser.placementpb.Preview
-	159, // 166: hawser.placementpb.PlacementResult.risks:type_name -> hawser.placementpb.Risk
-	160, // 167: hawser.placementpb.PlacementResult.ledgers:type_name -> hawser.placementpb.Ledgers
-	161, // 168: hawser.placementpb.PlacementResult.recovery:type_name -> hawser.placementpb.Recovery
-	6,   // 169: hawser.placementpb.MemberRequest.action:type_name -> hawser.placementpb.MemberRequest.Action
-	0,   // 170: hawser.placementpb.MemberResult.reason:type_name -> hawser.placementpb.RefusalReason
-	73,  // 171: hawser.placementpb.MemberResult.nodes:type_name -> hawser.placementpb.NodeList
-	79,  // 172: hawser.placementpb.MemberResult.jobs:type_name -> hawser.placementpb.Job
-	7,   // 173: hawser.placementpb.Job.kind:type_name -> hawser.placementpb.Job.Kind
-	162, // 174: hawser.placementpb.ReplicaIntent.change:type_name -> hawser.rangepb.ReplicaChange
-	80,  // 175: hawser.placementpb.ReplicaPoll.intent:type_name -> hawser.placementpb.ReplicaIntent
-	139, // 176: hawser.placementpb.ReplicaReport.desc:type_name -> hawser.rangepb.RangeDescriptor
-	163, // 177: hawser.placementpb.ReplicaReport.progress:type_name -> hawser.rangepb.ReplicaProgress
-	139, // 178: hawser.placementpb.ChangeReplicas.ended:type_name -> hawser.rangepb.RangeDescriptor
-	80,  // 179: hawser.placementpb.ChangeReplicas.begun:type_name -> hawser.placementpb.ReplicaIntent
-	72,  // 180: hawser.placementpb.NodeRegister.node:type_name -> hawser.placementpb.Node
-	0,   // 181: hawser.placementpb.NodeResult.reason:type_name -> hawser.placementpb.RefusalReason
-	73,  // 182: hawser.placementpb.NodeResult.nodes:type_name -> hawser.placementpb.NodeList
-	28,  // 183: hawser.placementpb.LeaseClose.owner:type_name -> hawser.placementpb.TxnID
-	28,  // 184: hawser.placementpb.LeaseOpen.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 185: hawser.placementpb.LeaseAnswer.reason:type_name -> hawser.placementpb.RefusalReason
-	93,  // 186: hawser.placementpb.LeaseAnswer.spans:type_name -> hawser.placementpb.LeaseSpan
-	0,   // 187: hawser.placementpb.LeaseListed.reason:type_name -> hawser.placementpb.RefusalReason
-	164, // 188: hawser.placementpb.FollowRequest.change:type_name -> hawser.placementpb.FollowChange
-	97,  // 189: hawser.placementpb.FollowRequest.ingest:type_name -> hawser.placementpb.Ingest
-	26,  // 190: hawser.placementpb.Ingest.participants:type_name -> hawser.placementpb.Participant
-	115, // 191: hawser.placementpb.Ingest.leases:type_name -> hawser.placementpb.MetaLease
-	61,  // 192: hawser.placementpb.Ingest.auth:type_name -> hawser.placementpb.AuthSnapshot
-	145, // 193: hawser.placementpb.Ingest.floors:type_name -> hawser.placementpb.Floor
-	98,  // 194: hawser.placementpb.Ingest.lease_uses:type_name -> hawser.placementpb.LeaseUse
-	0,   // 195: hawser.placementpb.FollowResult.reason:type_name -> hawser.placementpb.RefusalReason
-	146, // 196: hawser.placementpb.FollowResult.state:type_name -> hawser.placementpb.FollowState
-	146, // 197: hawser.placementpb.FollowCommand.state:type_name -> hawser.placementpb.FollowState
-	107, // 198: hawser.placementpb.FollowCommand.transaction:type_name -> hawser.placementpb.Transaction
-	115, // 199: hawser.placementpb.FollowCommand.leases:type_name -> hawser.placementpb.MetaLease
-	61,  // 200: hawser.placementpb.FollowCommand.auth:type_name -> hawser.placementpb.AuthSnapshot
-	145, // 201: hawser.placementpb.FollowCommand.former_floors:type_name -> hawser.placementpb.Floor
-	102, // 202: hawser.placementpb.MetaCommand.bootstrap:type_name -> hawser.placementpb.Bootstrap
-	103, // 203: hawser.placementpb.MetaCommand.raise_bound:type_name -> hawser.placementpb.RaiseBound
-	104, // 204: hawser.placementpb.MetaCommand.hand_over:type_name -> hawser.placementpb.HandOver
-	105, // 205: hawser.placementpb.MetaCommand.activate:type_name -> hawser.placementpb.Activate
-	106, // 206: hawser.placementpb.MetaCommand.deactivate:type_name -> hawser.placementpb.DeactivateRange
-	107, // 207: hawser.placementpb.MetaCommand.transaction:type_name -> hawser.placementpb.Transaction
-	108, // 208: hawser.placementpb.MetaCommand.split:type_name -> hawser.placementpb.Split
-	109, // 209: hawser.placementpb.MetaCommand.reported:type_name -> hawser.placementpb.Reported
-	110, // 210: hawser.placementpb.MetaCommand.compact:type_name -> hawser.placementpb.Compact
-	48,  // 211: hawser.placementpb.MetaCommand.auth:type_name -> hawser.placementpb.AuthChange
-	140, // 212: hawser.placementpb.MetaCommand.cluster_version:type_name -> hawser.placementpb.ClusterVersion
-	71,  // 213: hawser.placementpb.MetaCommand.alarm:type_name -> hawser.placementpb.AlarmChange
-	111, // 214: hawser.placementpb.MetaCommand.grant_leases:type_name -> hawser.placementpb.GrantLeases
-	112, // 215: hawser.placementpb.MetaCommand.record_leases:type_name -> hawser.placementpb.RecordLeases
-	113, // 216: hawser.placementpb.MetaCommand.checkpoint_leases:type_name -> hawser.placementpb.CheckpointLeases
-	72,  // 217: hawser.placementpb.MetaCommand.register_node:type_name -> hawser.placementpb.Node
-	73,  // 218: hawser.placementpb.MetaCommand.change_members:type_name -> hawser.placementpb.NodeList
-	83,  // 219: hawser.placementpb.MetaCommand.change_replicas:type_name -> hawser.placementpb.ChangeReplicas
-	148, // 220: hawser.placementpb.MetaCommand.merge:type_name -> hawser.placementpb.Merge
-	165, // 221: hawser.placementpb.MetaCommand.pin_boundary:type_name -> hawser.placementpb.PinBoundary
-	161, // 222: hawser.placementpb.MetaCommand.recovery:type_name -> hawser.placementpb.Recovery
-	166, // 223: hawser.placementpb.MetaCommand.fast_ranges:type_name -> hawser.placementpb.FastRanges
-	133, // 224: hawser.placementpb.MetaCommand.timeline:type_name -> hawser.placementpb.Timeline
-	167, // 225: hawser.placementpb.MetaCommand.times:type_name -> hawser.placementpb.RevisionTimes
-	142, // 226: hawser.placementpb.MetaCommand.backup:type_name -> hawser.placementpb.BackupState
-	143, // 227: hawser.placementpb.MetaCommand.holds:type_name -> hawser.placementpb.Holds
-	168, // 228: hawser.placementpb.MetaCommand.policy:type_name -> hawser.placementpb.PolicyChange
-	100, // 229: hawser.placementpb.MetaCommand.follow:type_name -> hawser.placementpb.FollowCommand
-	149, // 230: hawser.placementpb.MetaCommand.raise_floors:type_name -> hawser.placementpb.RaiseFloors
-	139, // 231: hawser.placementpb.Bootstrap.ranges:type_name -> hawser.rangepb.RangeDescriptor
-	72,  // 232: hawser.placementpb.Bootstrap.nodes:type_name -> hawser.placementpb.Node
-	28,  // 233: hawser.placementpb.Transaction.owner:type_name -> hawser.placementpb.TxnID
-	26,  // 234: hawser.placementpb.Transaction.participants:type_name -> hawser.placementpb.Participant
-	139, // 235: hawser.placementpb.Split.left:type_name -> hawser.rangepb.RangeDescriptor
-	139, // 236: hawser.placementpb.Split.right:type_name -> hawser.rangepb.RangeDescriptor
-	109, // 237: hawser.placementpb.Reported.more:type_name -> hawser.placementpb.Reported
-	115, // 238: hawser.placementpb.GrantLeases.leases:type_name -> hawser.placementpb.MetaLease
-	116, // 239: hawser.placementpb.RecordLeases.pairs:type_name -> hawser.placementpb.MetaLeasePair
-	114, // 240: hawser.placementpb.CheckpointLeases.leases:type_name -> hawser.placementpb.LeaseCheckpoint
-	139, // 241: hawser.placementpb.MetaRange.desc:type_name -> hawser.rangepb.RangeDescriptor
-	80,  // 242: hawser.placementpb.MetaRange.intent:type_name -> hawser.placementpb.ReplicaIntent
-	122, // 243: hawser.placementpb.Founding.members:type_name -> hawser.placementpb.FoundingMember
-	73,  // 244: hawser.placementpb.Founding.joined:type_name -> hawser.placementpb.NodeList
-	121, // 245: hawser.placementpb.Founding.agreement:type_name -> hawser.placementpb.FoundingAgreement
-	153, // 246: hawser.placementpb.FoundingMember.labels:type_name -> hawser.placementpb.Label
-	247, // [247:247] is the sub-list for method output_type
-	247, // [247:247] is the sub-list for method input_type
-	247, // [247:247] is the sub-list for extension type_name
-	247, // [247:247] is the sub-list for extension extendee
-	0,   // [0:247] is the sub-list for field type_name
+	148, // 87: hawser.placementpb.Cut.proxies:type_name -> hawser.placementpb.ProxyChange
+	32,  // 88: hawser.placementpb.Registered.decided:type_name -> hawser.placementpb.Decided
+	0,   // 89: hawser.placementpb.Grant.reason:type_name -> hawser.placementpb.RefusalReason
+	23,  // 90: hawser.placementpb.Grant.refusals:type_name -> hawser.placementpb.WriteRefusal
+	0,   // 91: hawser.placementpb.WriteRefusal.reason:type_name -> hawser.placementpb.RefusalReason
+	18,  // 92: hawser.placementpb.Query.ranges:type_name -> hawser.placementpb.RangeEpoch
+	0,   // 93: hawser.placementpb.QueryAnswer.reason:type_name -> hawser.placementpb.RefusalReason
+	139, // 94: hawser.placementpb.QueryAnswer.descriptors:type_name -> hawser.rangepb.RangeDescriptor
+	27,  // 95: hawser.placementpb.Participant.steps:type_name -> hawser.placementpb.Step
+	28,  // 96: hawser.placementpb.Step.owner:type_name -> hawser.placementpb.TxnID
+	28,  // 97: hawser.placementpb.TxnCommit.owner:type_name -> hawser.placementpb.TxnID
+	26,  // 98: hawser.placementpb.TxnCommit.participants:type_name -> hawser.placementpb.Participant
+	28,  // 99: hawser.placementpb.TxnAbort.owner:type_name -> hawser.placementpb.TxnID
+	28,  // 100: hawser.placementpb.TxnResult.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 101: hawser.placementpb.TxnResult.reason:type_name -> hawser.placementpb.RefusalReason
+	33,  // 102: hawser.placementpb.Decided.txn:type_name -> hawser.placementpb.DecidedTxn
+	34,  // 103: hawser.placementpb.Decided.split:type_name -> hawser.placementpb.DecidedSplit
+	149, // 104: hawser.placementpb.Decided.merge:type_name -> hawser.placementpb.Merge
+	28,  // 105: hawser.placementpb.DecidedTxn.owner:type_name -> hawser.placementpb.TxnID
+	27,  // 106: hawser.placementpb.DecidedTxn.steps:type_name -> hawser.placementpb.Step
+	139, // 107: hawser.placementpb.DecidedSplit.left:type_name -> hawser.rangepb.RangeDescriptor
+	139, // 108: hawser.placementpb.DecidedSplit.right:type_name -> hawser.rangepb.RangeDescriptor
+	28,  // 109: hawser.placementpb.Unlatch.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 110: hawser.placementpb.SplitResult.reason:type_name -> hawser.placementpb.RefusalReason
+	139, // 111: hawser.placementpb.SplitResult.left:type_name -> hawser.rangepb.RangeDescriptor
+	139, // 112: hawser.placementpb.SplitResult.right:type_name -> hawser.rangepb.RangeDescriptor
+	150, // 113: hawser.placementpb.CompactRequest.retention:type_name -> hawser.placementpb.RaiseFloors
+	0,   // 114: hawser.placementpb.CompactResult.reason:type_name -> hawser.placementpb.RefusalReason
+	0,   // 115: hawser.placementpb.UpgradeResult.reason:type_name -> hawser.placementpb.RefusalReason
+	151, // 116: hawser.placementpb.UpgradeResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	48,  // 117: hawser.placementpb.AuthRequest.change:type_name -> hawser.placementpb.AuthChange
+	0,   // 118: hawser.placementpb.AuthResult.reason:type_name -> hawser.placementpb.RefusalReason
+	1,   // 119: hawser.placementpb.AuthResult.refusal:type_name -> hawser.placementpb.AuthRefusal
+	49,  // 120: hawser.placementpb.AuthChange.enable:type_name -> hawser.placementpb.AuthEnable
+	50,  // 121: hawser.placementpb.AuthChange.disable:type_name -> hawser.placementpb.AuthDisable
+	51,  // 122: hawser.placementpb.AuthChange.add_user:type_name -> hawser.placementpb.AuthAddUser
+	52,  // 123: hawser.placementpb.AuthChange.delete_user:type_name -> hawser.placementpb.AuthDeleteUser
+	53,  // 124: hawser.placementpb.AuthChange.set_password:type_name -> hawser.placementpb.AuthSetPassword
+	54,  // 125: hawser.placementpb.AuthChange.grant_role:type_name -> hawser.placementpb.AuthGrantRole
+	55,  // 126: hawser.placementpb.AuthChange.revoke_role:type_name -> hawser.placementpb.AuthRevokeRole
+	56,  // 127: hawser.placementpb.AuthChange.add_role:type_name -> hawser.placementpb.AuthAddRole
+	57,  // 128: hawser.placementpb.AuthChange.delete_role:type_name -> hawser.placementpb.AuthDeleteRole
+	58,  // 129: hawser.placementpb.AuthChange.grant_permission:type_name -> hawser.placementpb.AuthGrantPermission
+	59,  // 130: hawser.placementpb.AuthChange.revoke_permission:type_name -> hawser.placementpb.AuthRevokePermission
+	152, // 131: hawser.placementpb.AuthChange.tenant:type_name -> hawser.placementpb.TenantChange
+	60,  // 132: hawser.placementpb.AuthGrantPermission.interval:type_name -> hawser.placementpb.AuthInterval
+	2,   // 133: hawser.placementpb.AuthGrantPermission.access:type_name -> hawser.placementpb.AuthAccess
+	60,  // 134: hawser.placementpb.AuthRevokePermission.interval:type_name -> hawser.placementpb.AuthInterval
+	62,  // 135: hawser.placementpb.AuthSnapshot.header:type_name -> hawser.placementpb.AuthHeader
+	65,  // 136: hawser.placementpb.AuthSnapshot.roles:type_name -> hawser.placementpb.AuthRole
+	66,  // 137: hawser.placementpb.AuthSnapshot.permissions:type_name -> hawser.placementpb.AuthPermission
+	63,  // 138: hawser.placementpb.AuthSnapshot.users:type_name -> hawser.placementpb.AuthUser
+	153, // 139: hawser.placementpb.AuthSnapshot.tenants:type_name -> hawser.placementpb.Tenant
+	75,  // 140: hawser.placementpb.AuthSnapshot.configuration:type_name -> hawser.placementpb.Configuration
+	145, // 141: hawser.placementpb.AuthSnapshot.outside_floors:type_name -> hawser.placementpb.Floor
+	64,  // 142: hawser.placementpb.AuthUser.roles:type_name -> hawser.placementpb.AuthHeldRole
+	64,  // 143: hawser.placementpb.AuthUser.read_only_roles:type_name -> hawser.placementpb.AuthHeldRole
+	60,  // 144: hawser.placementpb.AuthPermission.interval:type_name -> hawser.placementpb.AuthInterval
+	2,   // 145: hawser.placementpb.AuthPermission.access:type_name -> hawser.placementpb.AuthAccess
+	67,  // 146: hawser.placementpb.AlarmList.alarms:type_name -> hawser.placementpb.Alarm
+	4,   // 147: hawser.placementpb.AlarmRequest.action:type_name -> hawser.placementpb.AlarmAction
+	67,  // 148: hawser.placementpb.AlarmRequest.alarm:type_name -> hawser.placementpb.Alarm
+	0,   // 149: hawser.placementpb.AlarmResult.reason:type_name -> hawser.placementpb.RefusalReason
+	68,  // 150: hawser.placementpb.AlarmResult.alarms:type_name -> hawser.placementpb.AlarmList
+	67,  // 151: hawser.placementpb.AlarmChange.alarm:type_name -> hawser.placementpb.Alarm
+	5,   // 152: hawser.placementpb.Node.role:type_name -> hawser.placementpb.MemberRole
+	154, // 153: hawser.placementpb.Node.labels:type_name -> hawser.placementpb.Label
+	154, // 154: hawser.placementpb.Node.configured_labels:type_name -> hawser.placementpb.Label
+	72,  // 155: hawser.placementpb.NodeList.nodes:type_name -> hawser.placementpb.Node
+	74,  // 156: hawser.placementpb.NodeList.header:type_name -> hawser.placementpb.MembershipHeader
+	155, // 157: hawser.placementpb.MembershipHeader.settings:type_name -> hawser.placementpb.Settings
+	155, // 158: hawser.placementpb.Configuration.settings:type_name -> hawser.placementpb.Settings
+	144, // 159: hawser.placementpb.Configuration.policy:type_name -> hawser.placementpb.Policy
+	72,  // 160: hawser.placementpb.Configuration.members:type_name -> hawser.placementpb.Node
+	0,   // 161: hawser.placementpb.PlacementResult.reason:type_name -> hawser.placementpb.RefusalReason
+	156, // 162: hawser.placementpb.PlacementResult.outcome:type_name -> hawser.placementpb.PlacementOutcome
+	157, // 163: hawser.placementpb.PlacementResult.job:type_name -> hawser.placementpb.PlacementJob
+	157, // 164: hawser.placementpb.PlacementResult.plan:type_name -> hawser.placementpb.PlacementJob
+	158, // 165: hawser.placementpb.PlacementResult.status:type_name -> hawser.placementpb.PlacementStatus
+	159, // 166: hawser.placementpb.PlacementResult.preview:type_name -> hawser.placementpb.Preview
+	160, // 167: hawser.placementpb.PlacementResult.risks:type_name -> hawser.placementpb.Risk
+	161, // 168: hawser.placementpb.PlacementResult.ledgers:type_name -> hawser.placementpb.Ledgers
+	162, // 169: hawser.placementpb.PlacementResult.recovery:type_name -> hawser.placementpb.Recovery
+	6,   // 170: hawser.placementpb.MemberRequest.action:type_name -> hawser.placementpb.MemberRequest.Action
+	0,   // 171: hawser.placementpb.MemberResult.reason:type_name -> hawser.placementpb.RefusalReason
+	73,  // 172: hawser.placementpb.MemberResult.nodes:type_name -> hawser.placementpb.NodeList
+	79,  // 173: hawser.placementpb.MemberResult.jobs:type_name -> hawser.placementpb.Job
+	7,   // 174: hawser.placementpb.Job.kind:type_name -> hawser.placementpb.Job.Kind
+	163, // 175: hawser.placementpb.ReplicaIntent.change:type_name -> hawser.rangepb.ReplicaChange
+	80,  // 176: hawser.placementpb.ReplicaPoll.intent:type_name -> hawser.placementpb.ReplicaIntent
+	139, // 177: hawser.placementpb.ReplicaReport.desc:type_name -> hawser.rangepb.RangeDescriptor
+	164, // 178: hawser.placementpb.ReplicaReport.progress:type_name -> hawser.rangepb.ReplicaProgress
+	139, // 179: hawser.placementpb.ChangeReplicas.ended:type_name -> hawser.rangepb.RangeDescriptor
+	80,  // 180: hawser.placementpb.ChangeReplicas.begun:type_name -> hawser.placementpb.ReplicaIntent
+	72,  // 181: hawser.placementpb.NodeRegister.node:type_name -> hawser.placementpb.Node
+	0,   // 182: hawser.placementpb.NodeResult.reason:type_name -> hawser.placementpb.RefusalReason
+	73,  // 183: hawser.placementpb.NodeResult.nodes:type_name -> hawser.placementpb.NodeList
+	28,  // 184: hawser.placementpb.LeaseClose.owner:type_name -> hawser.placementpb.TxnID
+	28,  // 185: hawser.placementpb.LeaseOpen.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 186: hawser.placementpb.LeaseAnswer.reason:type_name -> hawser.placementpb.RefusalReason
+	93,  // 187: hawser.placementpb.LeaseAnswer.spans:type_name -> hawser.placementpb.LeaseSpan
+	0,   // 188: hawser.placementpb.LeaseListed.reason:type_name -> hawser.placementpb.RefusalReason
+	165, // 189: hawser.placementpb.FollowRequest.change:type_name -> hawser.placementpb.FollowChange
+	97,  // 190: hawser.placementpb.FollowRequest.ingest:type_name -> hawser.placementpb.Ingest
+	26,  // 191: hawser.placementpb.Ingest.participants:type_name -> hawser.placementpb.Participant
+	115, // 192: hawser.placementpb.Ingest.leases:type_name -> hawser.placementpb.MetaLease
+	61,  // 193: hawser.placementpb.Ingest.auth:type_name -> hawser.placementpb.AuthSnapshot
+	145, // 194: hawser.placementpb.Ingest.floors:type_name -> hawser.placementpb.Floor
+	98,  // 195: hawser.placementpb.Ingest.lease_uses:type_name -> hawser.placementpb.LeaseUse
+	0,   // 196: hawser.placementpb.FollowResult.reason:type_name -> hawser.placementpb.RefusalReason
+	146, // 197: hawser.placementpb.FollowResult.state:type_name -> hawser.placementpb.FollowState
+	146, // 198: hawser.placementpb.FollowCommand.state:type_name -> hawser.placementpb.FollowState
+	107, // 199: hawser.placementpb.FollowCommand.transaction:type_name -> hawser.placementpb.Transaction
+	115, // 200: hawser.placementpb.FollowCommand.leases:type_name -> hawser.placementpb.MetaLease
+	61,  // 201: hawser.placementpb.FollowCommand.auth:type_name -> hawser.placementpb.AuthSnapshot
+	145, // 202: hawser.placementpb.FollowCommand.former_floors:type_name -> hawser.placementpb.Floor
+	102, // 203: hawser.placementpb.MetaCommand.bootstrap:type_name -> hawser.placementpb.Bootstrap
+	103, // 204: hawser.placementpb.MetaCommand.raise_bound:type_name -> hawser.placementpb.RaiseBound
+	104, // 205: hawser.placementpb.MetaCommand.hand_over:type_name -> hawser.placementpb.HandOver
+	105, // 206: hawser.placementpb.MetaCommand.activate:type_name -> hawser.placementpb.Activate
+	106, // 207: hawser.placementpb.MetaCommand.deactivate:type_name -> hawser.placementpb.DeactivateRange
+	107, // 208: hawser.placementpb.MetaCommand.transaction:type_name -> hawser.placementpb.Transaction
+	108, // 209: hawser.placementpb.MetaCommand.split:type_name -> hawser.placementpb.Split
+	109, // 210: hawser.placementpb.MetaCommand.reported:type_name -> hawser.placementpb.Reported
+	110, // 211: hawser.placementpb.MetaCommand.compact:type_name -> hawser.placementpb.Compact
+	48,  // 212: hawser.placementpb.MetaCommand.auth:type_name -> hawser.placementpb.AuthChange
+	140, // 213: hawser.placementpb.MetaCommand.cluster_version:type_name -> hawser.placementpb.ClusterVersion
+	71,  // 214: hawser.placementpb.MetaCommand.alarm:type_name -> hawser.placementpb.AlarmChange
+	111, // 215: hawser.placementpb.MetaCommand.grant_leases:type_name -> hawser.placementpb.GrantLeases
+	112, // 216: hawser.placementpb.MetaCommand.record_leases:type_name -> hawser.placementpb.RecordLeases
+	113, // 217: hawser.placementpb.MetaCommand.checkpoint_leases:type_name -> hawser.placementpb.CheckpointLeases
+	72,  // 218: hawser.placementpb.MetaCommand.register_node:type_name -> hawser.placementpb.Node
+	73,  // 219: hawser.placementpb.MetaCommand.change_members:type_name -> hawser.placementpb.NodeList
+	83,  // 220: hawser.placementpb.MetaCommand.change_replicas:type_name -> hawser.placementpb.ChangeReplicas
+	149, // 221: hawser.placementpb.MetaCommand.merge:type_name -> hawser.placementpb.Merge
+	166, // 222: hawser.placementpb.MetaCommand.pin_boundary:type_name -> hawser.placementpb.PinBoundary
+	162, // 223: hawser.placementpb.MetaCommand.recovery:type_name -> hawser.placementpb.Recovery
+	167, // 224: hawser.placementpb.MetaCommand.fast_ranges:type_name -> hawser.placementpb.FastRanges
+	133, // 225: hawser.placementpb.MetaCommand.timeline:type_name -> hawser.placementpb.Timeline
+	168, // 226: hawser.placementpb.MetaCommand.times:type_name -> hawser.placementpb.RevisionTimes
+	142, // 227: hawser.placementpb.MetaCommand.backup:type_name -> hawser.placementpb.BackupState
+	143, // 228: hawser.placementpb.MetaCommand.holds:type_name -> hawser.placementpb.Holds
+	169, // 229: hawser.placementpb.MetaCommand.policy:type_name -> hawser.placementpb.PolicyChange
+	100, // 230: hawser.placementpb.MetaCommand.follow:type_name -> hawser.placementpb.FollowCommand
+	150, // 231: hawser.placementpb.MetaCommand.raise_floors:type_name -> hawser.placementpb.RaiseFloors
+	148, // 232: hawser.placementpb.MetaCommand.proxies:type_name -> hawser.placementpb.ProxyChange
+	139, // 233: hawser.placementpb.Bootstrap.ranges:type_name -> hawser.rangepb.RangeDescriptor
+	72,  // 234: hawser.placementpb.Bootstrap.nodes:type_name -> hawser.placementpb.Node
+	28,  // 235: hawser.placementpb.Transaction.owner:type_name -> hawser.placementpb.TxnID
+	26,  // 236: hawser.placementpb.Transaction.participants:type_name -> hawser.placementpb.Participant
+	139, // 237: hawser.placementpb.Split.left:type_name -> hawser.rangepb.RangeDescriptor
+	139, // 238: hawser.placementpb.Split.right:type_name -> hawser.rangepb.RangeDescriptor
+	109, // 239: hawser.placementpb.Reported.more:type_name -> hawser.placementpb.Reported
+	115, // 240: hawser.placementpb.GrantLeases.leases:type_name -> hawser.placementpb.MetaLease
+	116, // 241: hawser.placementpb.RecordLeases.pairs:type_name -> hawser.placementpb.MetaLeasePair
+	114, // 242: hawser.placementpb.CheckpointLeases.leases:type_name -> hawser.placementpb.LeaseCheckpoint
+	139, // 243: hawser.placementpb.MetaRange.desc:type_name -> hawser.rangepb.RangeDescriptor
+	80,  // 244: hawser.placementpb.MetaRange.intent:type_name -> hawser.placementpb.ReplicaIntent
+	122, // 245: hawser.placementpb.Founding.members:type_name -> hawser.placementpb.FoundingMember
+	73,  // 246: hawser.placementpb.Founding.joined:type_name -> hawser.placementpb.NodeList
+	121, // 247: hawser.placementpb.Founding.agreement:type_name -> hawser.placementpb.FoundingAgreement
+	154, // 248: hawser.placementpb.FoundingMember.labels:type_name -> hawser.placementpb.Label
+	249, // [249:249] is the sub-list for method output_type
+	249, // [249:249] is the sub-list for method input_type
+	249, // [249:249] is the sub-list for extension type_name
+	249, // [249:249] is the sub-list for extension extendee
+	0,   // [0:249] is the sub-list for field type_name
 }
 
 func init() { file_proto_placementpb_placement_proto_init() }
@@ -12040,6 +12070,7 @@ func file_proto_placementpb_placement_proto_init() {
 	file_proto_placementpb_merge_proto_init()
 	file_proto_placementpb_planning_proto_init()
 	file_proto_placementpb_policy_proto_init()
+	file_proto_placementpb_proxylist_proto_init()
 	file_proto_placementpb_recovery_proto_init()
 	file_proto_placementpb_rules_proto_init()
 	file_proto_placementpb_tenant_proto_init()
@@ -12163,6 +12194,7 @@ func file_proto_placementpb_placement_proto_init() {
 		(*MetaCommand_Policy)(nil),
 		(*MetaCommand_Follow)(nil),
 		(*MetaCommand_RaiseFloors)(nil),
+		(*MetaCommand_Proxies)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -138,6 +138,8 @@ const (
 	PlacementRequest_ACTION_LEDGERS PlacementRequest_Action = 40
 	// ACTION_RECOVER carries out recovery (R21).
 	PlacementRequest_ACTION_RECOVER PlacementRequest_Action = 41
+	// ACTION_CHANGE_PROXIES changes the list of standalone proxies.
+	PlacementRequest_ACTION_CHANGE_PROXIES PlacementRequest_Action = 50
 )
 
 // Enum value maps for PlacementRequest_Action.
@@ -162,27 +164,29 @@ var (
 		30: "ACTION_SET_POLICY",
 		40: "ACTION_LEDGERS",
 		41: "ACTION_RECOVER",
+		50: "ACTION_CHANGE_PROXIES",
 	}
 	PlacementRequest_Action_value = map[string]int32{
-		"ACTION_STATUS":        0,
-		"ACTION_SET":           1,
-		"ACTION_MOVE":          2,
-		"ACTION_MERGE":         3,
-		"ACTION_DRAIN":         4,
-		"ACTION_UNDRAIN":       5,
-		"ACTION_PLAN":          6,
-		"ACTION_REBALANCE":     7,
-		"ACTION_CANCEL":        8,
-		"ACTION_SET_RULE":      9,
-		"ACTION_REMOVE_RULE":   10,
-		"ACTION_LABEL":         11,
-		"ACTION_SCATTER":       12,
-		"ACTION_EXPLAIN":       13,
-		"ACTION_SPLIT_BY_LOAD": 14,
-		"ACTION_LIST_PINS":     31,
-		"ACTION_SET_POLICY":    30,
-		"ACTION_LEDGERS":       40,
-		"ACTION_RECOVER":       41,
+		"ACTION_STATUS":         0,
+		"ACTION_SET":            1,
+		"ACTION_MOVE":           2,
+		"ACTION_MERGE":          3,
+		"ACTION_DRAIN":          4,
+		"ACTION_UNDRAIN":        5,
+		"ACTION_PLAN":           6,
+		"ACTION_REBALANCE":      7,
+		"ACTION_CANCEL":         8,
+		"ACTION_SET_RULE":       9,
+		"ACTION_REMOVE_RULE":    10,
+		"ACTION_LABEL":          11,
+		"ACTION_SCATTER":        12,
+		"ACTION_EXPLAIN":        13,
+		"ACTION_SPLIT_BY_LOAD":  14,
+		"ACTION_LIST_PINS":      31,
+		"ACTION_SET_POLICY":     30,
+		"ACTION_LEDGERS":        40,
+		"ACTION_RECOVER":        41,
+		"ACTION_CHANGE_PROXIES": 50,
 	}
 )
 
@@ -1128,6 +1132,7 @@ type PlacementRequest struct {
 	PrefixBytes uint64         `protobuf:"varint,20,opt,name=prefix_bytes,json=prefixBytes,proto3" json:"prefix_bytes,omitempty"`
 	Policy      *PolicyChange  `protobuf:"bytes,30,opt,name=policy,proto3" json:"policy,omitempty"`
 	Recovery    *RecoveryOrder `protobuf:"bytes,40,opt,name=recovery,proto3" json:"recovery,omitempty"`
+	Proxies     *ProxyChange   `protobuf:"bytes,50,opt,name=proxies,proto3" json:"proxies,omitempty"`
 	// permit under which the request was checked (R9).
 	Permit        uint64 `protobuf:"varint,15,opt,name=permit,proto3" json:"permit,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1307,6 +1312,13 @@ func (x *PlacementRequest) GetPolicy() *PolicyChange {
 func (x *PlacementRequest) GetRecovery() *RecoveryOrder {
 	if x != nil {
 		return x.Recovery
+	}
+	return nil
+}
+
+func (x *PlacementRequest) GetProxies() *ProxyChange {
+	if x != nil {
+		return x.Proxies
 	}
 	return nil
 }
@@ -1717,7 +1729,7 @@ var File_proto_placementpb_planning_proto protoreflect.FileDescriptor
 
 const file_proto_placementpb_planning_proto_rawDesc = "" +
 	"\n" +
-	" proto/placementpb/planning.proto\x12\x12hawser.placementpb\x1a\x1cproto/placementpb/load.proto\x1a\x1eproto/placementpb/policy.proto\x1a proto/placementpb/recovery.proto\x1a\x1dproto/placementpb/rules.proto\x1a\x19proto/rangepb/range.proto\"\xac\a\n" +
+	" proto/placementpb/planning.proto\x12\x12hawser.placementpb\x1a\x1cproto/placementpb/load.proto\x1a\x1eproto/placementpb/policy.proto\x1a!proto/placementpb/proxylist.proto\x1a proto/placementpb/recovery.proto\x1a\x1dproto/placementpb/rules.proto\x1a\x19proto/rangepb/range.proto\"\xac\a\n" +
 	"\bSettings\x12+\n" +
 	"\x0frange_max_bytes\x18\x01 \x01(\x04H\x00R\rrangeMaxBytes\x88\x01\x01\x12)\n" +
 	"\x0emerge_after_ms\x18\x02 \x01(\x04H\x01R\fmergeAfterMs\x88\x01\x01\x12+\n" +
@@ -1822,7 +1834,7 @@ const file_proto_placementpb_planning_proto_rawDesc = "" +
 	"left_share\x18\x05 \x01(\x02R\tleftShare\x12+\n" +
 	"\x11keep_transactions\x18\x06 \x01(\bR\x10keepTransactions\x12\x12\n" +
 	"\x04trim\x18\a \x01(\bR\x04trim\x12\x10\n" +
-	"\x03key\x18\b \x01(\fR\x03keyJ\x04\b\x04\x10\x05\"\x98\t\n" +
+	"\x03key\x18\b \x01(\fR\x03keyJ\x04\b\x04\x10\x05\"\xee\t\n" +
 	"\x10PlacementRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12C\n" +
 	"\x06action\x18\x02 \x01(\x0e2+.hawser.placementpb.PlacementRequest.ActionR\x06action\x12\x19\n" +
@@ -1846,8 +1858,9 @@ const file_proto_placementpb_planning_proto_rawDesc = "" +
 	"\x05epoch\x18\x13 \x01(\x04R\x05epoch\x12!\n" +
 	"\fprefix_bytes\x18\x14 \x01(\x04R\vprefixBytes\x128\n" +
 	"\x06policy\x18\x1e \x01(\v2 .hawser.placementpb.PolicyChangeR\x06policy\x12=\n" +
-	"\brecovery\x18( \x01(\v2!.hawser.placementpb.RecoveryOrderR\brecovery\x12\x16\n" +
-	"\x06permit\x18\x0f \x01(\x04R\x06permit\"\x84\x03\n" +
+	"\brecovery\x18( \x01(\v2!.hawser.placementpb.RecoveryOrderR\brecovery\x129\n" +
+	"\aproxies\x182 \x01(\v2\x1f.hawser.placementpb.ProxyChangeR\aproxies\x12\x16\n" +
+	"\x06permit\x18\x0f \x01(\x04R\x06permit\"\x9f\x03\n" +
 	"\x06Action\x12\x11\n" +
 	"\rACTION_STATUS\x10\x00\x12\x0e\n" +
 	"\n" +
@@ -1869,7 +1882,8 @@ const file_proto_placementpb_planning_proto_rawDesc = "" +
 	"\x10ACTION_LIST_PINS\x10\x1f\x12\x15\n" +
 	"\x11ACTION_SET_POLICY\x10\x1e\x12\x12\n" +
 	"\x0eACTION_LEDGERS\x10(\x12\x12\n" +
-	"\x0eACTION_RECOVER\x10)\"\xa2\x04\n" +
+	"\x0eACTION_RECOVER\x10)\x12\x19\n" +
+	"\x15ACTION_CHANGE_PROXIES\x102\"\xa2\x04\n" +
 	"\fPlacementJob\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x129\n" +
 	"\x04kind\x18\x02 \x01(\x0e2%.hawser.placementpb.PlacementJob.KindR\x04kind\x12\x19\n" +
@@ -1970,9 +1984,10 @@ var file_proto_placementpb_planning_proto_goTypes = []any{
 	(*Label)(nil),                // 19: hawser.placementpb.Label
 	(*PolicyChange)(nil),         // 20: hawser.placementpb.PolicyChange
 	(*RecoveryOrder)(nil),        // 21: hawser.placementpb.RecoveryOrder
-	(rangepb.MoveReason)(0),      // 22: hawser.rangepb.MoveReason
-	(*Bottleneck)(nil),           // 23: hawser.placementpb.Bottleneck
-	(*RuleStatus)(nil),           // 24: hawser.placementpb.RuleStatus
+	(*ProxyChange)(nil),          // 22: hawser.placementpb.ProxyChange
+	(rangepb.MoveReason)(0),      // 23: hawser.rangepb.MoveReason
+	(*Bottleneck)(nil),           // 24: hawser.placementpb.Bottleneck
+	(*RuleStatus)(nil),           // 25: hawser.placementpb.RuleStatus
 }
 var file_proto_placementpb_planning_proto_depIdxs = []int32{
 	15, // 0: hawser.placementpb.Settings.rules:type_name -> hawser.placementpb.Rules
@@ -1990,20 +2005,21 @@ var file_proto_placementpb_planning_proto_depIdxs = []int32{
 	19, // 12: hawser.placementpb.PlacementRequest.labels:type_name -> hawser.placementpb.Label
 	20, // 13: hawser.placementpb.PlacementRequest.policy:type_name -> hawser.placementpb.PolicyChange
 	21, // 14: hawser.placementpb.PlacementRequest.recovery:type_name -> hawser.placementpb.RecoveryOrder
-	2,  // 15: hawser.placementpb.PlacementJob.kind:type_name -> hawser.placementpb.PlacementJob.Kind
-	22, // 16: hawser.placementpb.PlacementJob.reason:type_name -> hawser.rangepb.MoveReason
-	8,  // 17: hawser.placementpb.StoreStatus.corrupt:type_name -> hawser.placementpb.ReplicaRef
-	3,  // 18: hawser.placementpb.PlacementStatus.settings:type_name -> hawser.placementpb.Settings
-	13, // 19: hawser.placementpb.PlacementStatus.stores:type_name -> hawser.placementpb.StoreStatus
-	12, // 20: hawser.placementpb.PlacementStatus.jobs:type_name -> hawser.placementpb.PlacementJob
-	9,  // 21: hawser.placementpb.PlacementStatus.ranges:type_name -> hawser.placementpb.RangeStats
-	23, // 22: hawser.placementpb.PlacementStatus.bottleneck:type_name -> hawser.placementpb.Bottleneck
-	24, // 23: hawser.placementpb.PlacementStatus.rules:type_name -> hawser.placementpb.RuleStatus
-	24, // [24:24] is the sub-list for method output_type
-	24, // [24:24] is the sub-list for method input_type
-	24, // [24:24] is the sub-list for extension type_name
-	24, // [24:24] is the sub-list for extension extendee
-	0,  // [0:24] is the sub-list for field type_name
+	22, // 15: hawser.placementpb.PlacementRequest.proxies:type_name -> hawser.placementpb.ProxyChange
+	2,  // 16: hawser.placementpb.PlacementJob.kind:type_name -> hawser.placementpb.PlacementJob.Kind
+	23, // 17: hawser.placementpb.PlacementJob.reason:type_name -> hawser.rangepb.MoveReason
+	8,  // 18: hawser.placementpb.StoreStatus.corrupt:type_name -> hawser.placementpb.ReplicaRef
+	3,  // 19: hawser.placementpb.PlacementStatus.settings:type_name -> hawser.placementpb.Settings
+	13, // 20: hawser.placementpb.PlacementStatus.stores:type_name -> hawser.placementpb.StoreStatus
+	12, // 21: hawser.placementpb.PlacementStatus.jobs:type_name -> hawser.placementpb.PlacementJob
+	9,  // 22: hawser.placementpb.PlacementStatus.ranges:type_name -> hawser.placementpb.RangeStats
+	24, // 23: hawser.placementpb.PlacementStatus.bottleneck:type_name -> hawser.placementpb.Bottleneck
+	25, // 24: hawser.placementpb.PlacementStatus.rules:type_name -> hawser.placementpb.RuleStatus
+	25, // [25:25] is the sub-list for method output_type
+	25, // [25:25] is the sub-list for method input_type
+	25, // [25:25] is the sub-list for extension type_name
+	25, // [25:25] is the sub-list for extension extendee
+	0,  // [0:25] is the sub-list for field type_name
 }
 
 func init() { file_proto_placementpb_planning_proto_init() }
@@ -2013,6 +2029,7 @@ func file_proto_placementpb_planning_proto_init() {
 	}
 	file_proto_placementpb_load_proto_init()
 	file_proto_placementpb_policy_proto_init()
+	file_proto_placementpb_proxylist_proto_init()
 	file_proto_placementpb_recovery_proto_init()
 	file_proto_placementpb_rules_proto_init()
 	file_proto_placementpb_planning_proto_msgTypes[0].OneofWrappers = []any{}

@@ -25,11 +25,12 @@ const (
 
 type DescribeMemberRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// with_revocations asks for those of the member's client port, unless their digest is known_revocations.
-	WithRevocations  bool   `protobuf:"varint,1,opt,name=with_revocations,json=withRevocations,proto3" json:"with_revocations,omitempty"`
-	KnownRevocations string `protobuf:"bytes,2,opt,name=known_revocations,json=knownRevocations,proto3" json:"known_revocations,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// known_revocations asks for the revocations of the ports that it names, "client" and "peer", unless they have this digest.
+	KnownRevocations map[string]string `protobuf:"bytes,3,rep,name=known_revocations,json=knownRevocations,proto3" json:"known_revocations,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// endings_within_ms asks for the endings of that last time.
+	EndingsWithinMs uint64 `protobuf:"varint,4,opt,name=endings_within_ms,json=endingsWithinMs,proto3" json:"endings_within_ms,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *DescribeMemberRequest) Reset() {
@@ -62,16 +63,130 @@ func (*DescribeMemberRequest) Descriptor() ([]byte, []int) {
 	return file_proto_placementpb_proxies_proto_rawDescGZIP(), []int{0}
 }
 
-func (x *DescribeMemberRequest) GetWithRevocations() bool {
-	if x != nil {
-		return x.WithRevocations
-	}
-	return false
-}
-
-func (x *DescribeMemberRequest) GetKnownRevocations() string {
+func (x *DescribeMemberRequest) GetKnownRevocations() map[string]string {
 	if x != nil {
 		return x.KnownRevocations
+	}
+	return nil
+}
+
+func (x *DescribeMemberRequest) GetEndingsWithinMs() uint64 {
+	if x != nil {
+		return x.EndingsWithinMs
+	}
+	return 0
+}
+
+// Revocations are the revoked certificates of a port, in the form of package tlsport.
+type Revocations struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Encoded       []byte                 `protobuf:"bytes,1,opt,name=encoded,proto3" json:"encoded,omitempty"`
+	Digest        string                 `protobuf:"bytes,2,opt,name=digest,proto3" json:"digest,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Revocations) Reset() {
+	*x = Revocations{}
+	mi := &file_proto_placementpb_proxies_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Revocations) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Revocations) ProtoMessage() {}
+
+func (x *Revocations) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_placementpb_proxies_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Revocations.ProtoReflect.Descriptor instead.
+func (*Revocations) Descriptor() ([]byte, []int) {
+	return file_proto_placementpb_proxies_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Revocations) GetEncoded() []byte {
+	if x != nil {
+		return x.Encoded
+	}
+	return nil
+}
+
+func (x *Revocations) GetDigest() string {
+	if x != nil {
+		return x.Digest
+	}
+	return ""
+}
+
+// Ending is a sign-out or a disconnect, which every server must carry out once. It has either session or user.
+type Ending struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	Session       string                 `protobuf:"bytes,2,opt,name=session,proto3" json:"session,omitempty"`
+	User          string                 `protobuf:"bytes,3,opt,name=user,proto3" json:"user,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Ending) Reset() {
+	*x = Ending{}
+	mi := &file_proto_placementpb_proxies_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Ending) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Ending) ProtoMessage() {}
+
+func (x *Ending) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_placementpb_proxies_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Ending.ProtoReflect.Descriptor instead.
+func (*Ending) Descriptor() ([]byte, []int) {
+	return file_proto_placementpb_proxies_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *Ending) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *Ending) GetSession() string {
+	if x != nil {
+		return x.Session
+	}
+	return ""
+}
+
+func (x *Ending) GetUser() string {
+	if x != nil {
+		return x.User
 	}
 	return ""
 }
@@ -93,16 +208,27 @@ type MemberDescription struct {
 	Applied   uint64 `protobuf:"varint,8,opt,name=applied,proto3" json:"applied,omitempty"`
 	// The member's clients need a certificate. Releases up to 0.8.0 do not say.
 	DemandsClientCertificates bool `protobuf:"varint,9,opt,name=demands_client_certificates,json=demandsClientCertificates,proto3" json:"demands_client_certificates,omitempty"`
-	// The revoked certificates of clients in the form of package tlsport, if they were asked for, and their digest.
-	Revocations       []byte `protobuf:"bytes,10,opt,name=revocations,proto3" json:"revocations,omitempty"`
-	RevocationsDigest string `protobuf:"bytes,11,opt,name=revocations_digest,json=revocationsDigest,proto3" json:"revocations_digest,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// revocations are those that were asked for, by port.
+	Revocations map[string]*Revocations `protobuf:"bytes,12,rep,name=revocations,proto3" json:"revocations,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The next four are what a proxy must match. Releases up to 0.9.0 send none.
+	// settings are the values of the flags that a proxy takes from the members, by name.
+	Settings map[string]string `protobuf:"bytes,13,rep,name=settings,proto3" json:"settings,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The member has an audit log.
+	Audits bool `protobuf:"varint,14,opt,name=audits,proto3" json:"audits,omitempty"`
+	// Every client URL of the member that other machines can reach has TLS, and there is one with TLS.
+	Encrypts bool `protobuf:"varint,15,opt,name=encrypts,proto3" json:"encrypts,omitempty"`
+	// The member serves nobody until it has turned authentication on.
+	AwaitsLogins bool `protobuf:"varint,16,opt,name=awaits_logins,json=awaitsLogins,proto3" json:"awaits_logins,omitempty"`
+	// endings are those that were asked for. The member knows of none that is older than endings_known_ms.
+	Endings        []*Ending `protobuf:"bytes,17,rep,name=endings,proto3" json:"endings,omitempty"`
+	EndingsKnownMs uint64    `protobuf:"varint,18,opt,name=endings_known_ms,json=endingsKnownMs,proto3" json:"endings_known_ms,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *MemberDescription) Reset() {
 	*x = MemberDescription{}
-	mi := &file_proto_placementpb_proxies_proto_msgTypes[1]
+	mi := &file_proto_placementpb_proxies_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -114,7 +240,7 @@ func (x *MemberDescription) String() string {
 func (*MemberDescription) ProtoMessage() {}
 
 func (x *MemberDescription) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_proxies_proto_msgTypes[1]
+	mi := &file_proto_placementpb_proxies_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -127,7 +253,7 @@ func (x *MemberDescription) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberDescription.ProtoReflect.Descriptor instead.
 func (*MemberDescription) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_proxies_proto_rawDescGZIP(), []int{1}
+	return file_proto_placementpb_proxies_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *MemberDescription) GetClusterId() uint64 {
@@ -193,18 +319,53 @@ func (x *MemberDescription) GetDemandsClientCertificates() bool {
 	return false
 }
 
-func (x *MemberDescription) GetRevocations() []byte {
+func (x *MemberDescription) GetRevocations() map[string]*Revocations {
 	if x != nil {
 		return x.Revocations
 	}
 	return nil
 }
 
-func (x *MemberDescription) GetRevocationsDigest() string {
+func (x *MemberDescription) GetSettings() map[string]string {
 	if x != nil {
-		return x.RevocationsDigest
+		return x.Settings
 	}
-	return ""
+	return nil
+}
+
+func (x *MemberDescription) GetAudits() bool {
+	if x != nil {
+		return x.Audits
+	}
+	return false
+}
+
+func (x *MemberDescription) GetEncrypts() bool {
+	if x != nil {
+		return x.Encrypts
+	}
+	return false
+}
+
+func (x *MemberDescription) GetAwaitsLogins() bool {
+	if x != nil {
+		return x.AwaitsLogins
+	}
+	return false
+}
+
+func (x *MemberDescription) GetEndings() []*Ending {
+	if x != nil {
+		return x.Endings
+	}
+	return nil
+}
+
+func (x *MemberDescription) GetEndingsKnownMs() uint64 {
+	if x != nil {
+		return x.EndingsKnownMs
+	}
+	return 0
 }
 
 type ProxySnapshotRequest struct {
@@ -220,7 +381,7 @@ type ProxySnapshotRequest struct {
 
 func (x *ProxySnapshotRequest) Reset() {
 	*x = ProxySnapshotRequest{}
-	mi := &file_proto_placementpb_proxies_proto_msgTypes[2]
+	mi := &file_proto_placementpb_proxies_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -232,7 +393,7 @@ func (x *ProxySnapshotRequest) String() string {
 func (*ProxySnapshotRequest) ProtoMessage() {}
 
 func (x *ProxySnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_proxies_proto_msgTypes[2]
+	mi := &file_proto_placementpb_proxies_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -245,7 +406,7 @@ func (x *ProxySnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProxySnapshotRequest.ProtoReflect.Descriptor instead.
 func (*ProxySnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_proxies_proto_rawDescGZIP(), []int{2}
+	return file_proto_placementpb_proxies_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ProxySnapshotRequest) GetClusterId() uint64 {
@@ -282,7 +443,7 @@ type ProxySnapshotChunk struct {
 
 func (x *ProxySnapshotChunk) Reset() {
 	*x = ProxySnapshotChunk{}
-	mi := &file_proto_placementpb_proxies_proto_msgTypes[3]
+	mi := &file_proto_placementpb_proxies_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -294,7 +455,7 @@ func (x *ProxySnapshotChunk) String() string {
 func (*ProxySnapshotChunk) ProtoMessage() {}
 
 func (x *ProxySnapshotChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_proxies_proto_msgTypes[3]
+	mi := &file_proto_placementpb_proxies_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -307,7 +468,7 @@ func (x *ProxySnapshotChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProxySnapshotChunk.ProtoReflect.Descriptor instead.
 func (*ProxySnapshotChunk) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_proxies_proto_rawDescGZIP(), []int{3}
+	return file_proto_placementpb_proxies_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ProxySnapshotChunk) GetSize() int64 {
@@ -335,10 +496,20 @@ var File_proto_placementpb_proxies_proto protoreflect.FileDescriptor
 
 const file_proto_placementpb_proxies_proto_rawDesc = "" +
 	"\n" +
-	"\x1fproto/placementpb/proxies.proto\x12\x12hawser.placementpb\x1a!proto/placementpb/placement.proto\"o\n" +
-	"\x15DescribeMemberRequest\x12)\n" +
-	"\x10with_revocations\x18\x01 \x01(\bR\x0fwithRevocations\x12+\n" +
-	"\x11known_revocations\x18\x02 \x01(\tR\x10knownRevocations\"\xbb\x03\n" +
+	"\x1fproto/placementpb/proxies.proto\x12\x12hawser.placementpb\x1a!proto/placementpb/placement.proto\"\x82\x02\n" +
+	"\x15DescribeMemberRequest\x12l\n" +
+	"\x11known_revocations\x18\x03 \x03(\v2?.hawser.placementpb.DescribeMemberRequest.KnownRevocationsEntryR\x10knownRevocations\x12*\n" +
+	"\x11endings_within_ms\x18\x04 \x01(\x04R\x0fendingsWithinMs\x1aC\n" +
+	"\x15KnownRevocationsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01J\x04\b\x01\x10\x02J\x04\b\x02\x10\x03\"?\n" +
+	"\vRevocations\x12\x18\n" +
+	"\aencoded\x18\x01 \x01(\fR\aencoded\x12\x16\n" +
+	"\x06digest\x18\x02 \x01(\tR\x06digest\"F\n" +
+	"\x06Ending\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x18\n" +
+	"\asession\x18\x02 \x01(\tR\asession\x12\x12\n" +
+	"\x04user\x18\x03 \x01(\tR\x04user\"\xf8\x06\n" +
 	"\x11MemberDescription\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x126\n" +
@@ -350,10 +521,21 @@ const file_proto_placementpb_proxies_proto_rawDesc = "" +
 	"quotaBytes\x12\x1c\n" +
 	"\tcommitted\x18\a \x01(\x04R\tcommitted\x12\x18\n" +
 	"\aapplied\x18\b \x01(\x04R\aapplied\x12>\n" +
-	"\x1bdemands_client_certificates\x18\t \x01(\bR\x19demandsClientCertificates\x12 \n" +
-	"\vrevocations\x18\n" +
-	" \x01(\fR\vrevocations\x12-\n" +
-	"\x12revocations_digest\x18\v \x01(\tR\x11revocationsDigest\"n\n" +
+	"\x1bdemands_client_certificates\x18\t \x01(\bR\x19demandsClientCertificates\x12X\n" +
+	"\vrevocations\x18\f \x03(\v26.hawser.placementpb.MemberDescription.RevocationsEntryR\vrevocations\x12O\n" +
+	"\bsettings\x18\r \x03(\v23.hawser.placementpb.MemberDescription.SettingsEntryR\bsettings\x12\x16\n" +
+	"\x06audits\x18\x0e \x01(\bR\x06audits\x12\x1a\n" +
+	"\bencrypts\x18\x0f \x01(\bR\bencrypts\x12#\n" +
+	"\rawaits_logins\x18\x10 \x01(\bR\fawaitsLogins\x124\n" +
+	"\aendings\x18\x11 \x03(\v2\x1a.hawser.placementpb.EndingR\aendings\x12(\n" +
+	"\x10endings_known_ms\x18\x12 \x01(\x04R\x0eendingsKnownMs\x1a_\n" +
+	"\x10RevocationsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x125\n" +
+	"\x05value\x18\x02 \x01(\v2\x1f.hawser.placementpb.RevocationsR\x05value:\x028\x01\x1a;\n" +
+	"\rSettingsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01J\x04\b\n" +
+	"\x10\vJ\x04\b\v\x10\f\"n\n" +
 	"\x14ProxySnapshotRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x1f\n" +
@@ -380,25 +562,35 @@ func file_proto_placementpb_proxies_proto_rawDescGZIP() []byte {
 	return file_proto_placementpb_proxies_proto_rawDescData
 }
 
-var file_proto_placementpb_proxies_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
+var file_proto_placementpb_proxies_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
 var file_proto_placementpb_proxies_proto_goTypes = []any{
 	(*DescribeMemberRequest)(nil), // 0: hawser.placementpb.DescribeMemberRequest
-	(*MemberDescription)(nil),     // 1: hawser.placementpb.MemberDescription
-	(*ProxySnapshotRequest)(nil),  // 2: hawser.placementpb.ProxySnapshotRequest
-	(*ProxySnapshotChunk)(nil),    // 3: hawser.placementpb.ProxySnapshotChunk
-	(*NodeList)(nil),              // 4: hawser.placementpb.NodeList
+	(*Revocations)(nil),           // 1: hawser.placementpb.Revocations
+	(*Ending)(nil),                // 2: hawser.placementpb.Ending
+	(*MemberDescription)(nil),     // 3: hawser.placementpb.MemberDescription
+	(*ProxySnapshotRequest)(nil),  // 4: hawser.placementpb.ProxySnapshotRequest
+	(*ProxySnapshotChunk)(nil),    // 5: hawser.placementpb.ProxySnapshotChunk
+	nil,                           // 6: hawser.placementpb.DescribeMemberRequest.KnownRevocationsEntry
+	nil,                           // 7: hawser.placementpb.MemberDescription.RevocationsEntry
+	nil,                           // 8: hawser.placementpb.MemberDescription.SettingsEntry
+	(*NodeList)(nil),              // 9: hawser.placementpb.NodeList
 }
 var file_proto_placementpb_proxies_proto_depIdxs = []int32{
-	4, // 0: hawser.placementpb.MemberDescription.members:type_name -> hawser.placementpb.NodeList
-	0, // 1: hawser.placementpb.Proxies.Describe:input_type -> hawser.placementpb.DescribeMemberRequest
-	2, // 2: hawser.placementpb.Proxies.Snapshot:input_type -> hawser.placementpb.ProxySnapshotRequest
-	1, // 3: hawser.placementpb.Proxies.Describe:output_type -> hawser.placementpb.MemberDescription
-	3, // 4: hawser.placementpb.Proxies.Snapshot:output_type -> hawser.placementpb.ProxySnapshotChunk
-	3, // [3:5] is the sub-list for method output_type
-	1, // [1:3] is the sub-list for method input_type
-	1, // [1:1] is the sub-list for extension type_name
-	1, // [1:1] is the sub-list for extension extendee
-	0, // [0:1] is the sub-list for field type_name
+	6, // 0: hawser.placementpb.DescribeMemberRequest.known_revocations:type_name -> hawser.placementpb.DescribeMemberRequest.KnownRevocationsEntry
+	9, // 1: hawser.placementpb.MemberDescription.members:type_name -> hawser.placementpb.NodeList
+	7, // 2: hawser.placementpb.MemberDescription.revocations:type_name -> hawser.placementpb.MemberDescription.RevocationsEntry
+	8, // 3: hawser.placementpb.MemberDescription.settings:type_name -> hawser.placementpb.MemberDescription.SettingsEntry
+	2, // 4: hawser.placementpb.MemberDescription.endings:type_name -> hawser.placementpb.Ending
+	1, // 5: hawser.placementpb.MemberDescription.RevocationsEntry.value:type_name -> hawser.placementpb.Revocations
+	0, // 6: hawser.placementpb.Proxies.Describe:input_type -> hawser.placementpb.DescribeMemberRequest
+	4, // 7: hawser.placementpb.Proxies.Snapshot:input_type -> hawser.placementpb.ProxySnapshotRequest
+	3, // 8: hawser.placementpb.Proxies.Describe:output_type -> hawser.placementpb.MemberDescription
+	5, // 9: hawser.placementpb.Proxies.Snapshot:output_type -> hawser.placementpb.ProxySnapshotChunk
+	8, // [8:10] is the sub-list for method output_type
+	6, // [6:8] is the sub-list for method input_type
+	6, // [6:6] is the sub-list for extension type_name
+	6, // [6:6] is the sub-list for extension extendee
+	0, // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_proto_placementpb_proxies_proto_init() }
@@ -413,7 +605,7 @@ func file_proto_placementpb_proxies_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_placementpb_proxies_proto_rawDesc), len(file_proto_placementpb_proxies_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   4,
+			NumMessages:   9,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

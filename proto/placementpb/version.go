@@ -14,6 +14,8 @@ const (
 	RulesVersion Version = 8
 	// RecoveryVersion brings the recovery of single ranges (R21).
 	RecoveryVersion Version = 8
+	// ProxiesVersion brings the list of standalone proxies.
+	ProxiesVersion Version = 8
 )
 
 // TokenSecretBytes is the length of ClusterVersion.TokenSecret.

@@ -40,6 +40,8 @@ type clusterView struct {
 	moves []*adminpb.TenantMove
 	// tls is only collected for ClusterStatus.
 	tls []*adminpb.ServerTLS
+	// proxies are only collected for ClusterStatus and Overview.
+	proxies []*adminpb.ServerAnswer
 	// rulesOfHidden has the rule of each range by its id, once hideKeys has replaced the bounds. It is nil before.
 	rulesOfHidden map[uint64]*placementpb.Rule
 }
@@ -68,7 +70,11 @@ func (s *statusService) ClusterStatus(ctx context.Context, _ *adminpb.ClusterSta
 	if err != nil {
 		return nil, err
 	}
-	v.tls = tls
+	var servers []*adminpb.ServerAnswer
+	for _, files := range tls {
+		servers = append(servers, files.Server)
+	}
+	v.tls, v.proxies = tls, s.inspector.ProxiesAmong(servers)
 	if hideKeys {
 		v.hideKeys()
 	}
@@ -85,7 +91,7 @@ func (v *clusterView) status() *adminpb.ClusterStatusResponse {
 		Health: "healthy", ClusterId: v.id, ClusterVersion: uint32(v.version), Quorum: v.quorum, SequencerNodeId: v.sequencer,
 		Ranges: uint64(len(v.ranges)), Nodes: v.nodeStatuses(), Backup: v.backup, Follow: v.follow, MetaVoters: v.metaVoters,
 		Settings: v.settings(), Scrub: v.scrubStatus(), TenantMoves: v.moves, Tls: v.tls,
-		Rules: v.rules(), ZoneFailuresSurvived: v.zoneFailuresSurvived(),
+		Rules: v.rules(), ZoneFailuresSurvived: v.zoneFailuresSurvived(), Proxies: v.proxies,
 	}
 	if v.sized() {
 		resp.Bytes, resp.Imbalance = &v.planner.Bytes, new(imbalance(resp.Nodes))

@@ -5,14 +5,17 @@ import (
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy/inspect"
 )
 
-// nodeService lists the members.
+// nodeService lists the members and the standalone proxies, and removes the latter.
 type nodeService struct {
-	access  Access
-	router  directorySource
-	cluster loadSource
-	members memberList
+	access    Access
+	router    directorySource
+	cluster   loadSource
+	members   memberList
+	planner   *plannerClient
+	inspector *inspect.Inspector
 }
 
 // ListNodes returns the nodes of the cluster. It asks no sequencer: it is for finding out
@@ -25,8 +28,9 @@ func (s *nodeService) ListNodes(ctx context.Context, _ *adminpb.ListNodesRequest
 	if d := s.router.Directory(); d != nil {
 		replicas = replicaCounts(d.All())
 	}
+	proxies := askProxies(ctx, s.inspector)
 	loads := askLoads(ctx, s.cluster)
-	resp := &adminpb.ListNodesResponse{}
+	resp := &adminpb.ListNodesResponse{Proxies: <-proxies}
 	for _, m := range s.members.List().GetNodes() {
 		load := loads[m.NodeId]
 		n := &adminpb.NodeInfo{

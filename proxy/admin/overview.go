@@ -19,10 +19,16 @@ type ConsoleOverview struct {
 // Overview answers three calls for the console from one survey, because the sequencer visits every range for each of
 // them while writes wait.
 func (s *statusService) Overview(ctx context.Context, r *adminpb.RangeMapRequest) (*ConsoleOverview, error) {
+	if _, err := checkViewer(ctx, s.access); err != nil {
+		return nil, err
+	}
+	asked := askProxies(ctx, s.inspector)
 	v, ranges, err := s.surveyForMap(ctx, r)
+	proxies := <-asked
 	if err != nil {
 		return nil, err
 	}
+	v.proxies = proxies
 	o := &ConsoleOverview{Status: v.status(), Ranges: ranges}
 	if o.Status.Jobs != nil {
 		o.Jobs = jobList(v.memberJobs, v.planner)

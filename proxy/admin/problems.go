@@ -67,7 +67,7 @@ func (v *clusterView) problems(st *adminpb.ClusterStatusResponse, r replication)
 		found.add("quorum-on-drained", "hawser job list", "The quorum of the meta group depends on drained nodes. Do not stop them.")
 	}
 	ofTLS, warnings := v.tlsProblems(time.Now())
-	st.Warnings = append(warnings, v.upgradeWarnings()...)
+	st.Warnings = slices.Concat(warnings, v.upgradeWarnings(), v.proxyWarnings())
 	found = slices.Concat(found, ofTLS, v.backupProblems(), v.followProblems(), moveProblems(v.moves))
 	if !st.Settings.GetPlanner() {
 		found.add("planner-off", "hawser cluster set planner=on", "The planner is off, so ranges are not repaired, split or balanced.")

@@ -64,7 +64,7 @@ func New(c Config) *Service {
 		},
 
 		recoveryService: &recoveryService{access: c.Access, cluster: c.Cluster, draining: c.Draining},
-		nodeService:     &nodeService{access: c.Access, router: c.Router, cluster: c.Cluster, members: c.Members},
+		nodeService:     &nodeService{access: c.Access, router: c.Router, cluster: c.Cluster, members: c.Members, planner: planner, inspector: c.Inspector},
 		serverInfoService: &serverInfoService{
 			clusterID: c.ClusterID, memberID: c.MemberID, release: c.Version, access: c.Access, backups: c.Backups,
 			router: c.Router, cluster: c.Cluster, version: c.ClusterVersion, replicas: c.Replicas,

@@ -81,3 +81,10 @@ func (s *Sessions) End(id string) {
 	}
 	s.ended[id] = true
 }
+
+// EndBefore ends the sessions that began before a time, on this server.
+func (s *Sessions) EndBefore(t time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.since = max(s.since, t.UnixNano())
+}

@@ -14,6 +14,7 @@ import (
 	"context"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/hawser-kv/hawser/internal/logging"
 	"github.com/hawser-kv/hawser/proxy/auth"
@@ -70,6 +71,9 @@ func (g *Guard) Count(err error) error {
 
 // EndSession ends a login of the console on this server.
 func (g *Guard) EndSession(id string) { g.Sessions.End(id) }
+
+// EndSessionsBefore ends those that began before a time.
+func (g *Guard) EndSessionsBefore(t time.Time) { g.Sessions.EndBefore(t) }
 
 // Collect exports the metrics of authentication.
 func (g *Guard) Collect(out logging.Samples) {

@@ -3,6 +3,7 @@ package inspect
 import (
 	"cmp"
 	"context"
+	"time"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
@@ -13,18 +14,20 @@ type Clients interface {
 	UserConnections(*adminpb.UserConnectionsRequest) *adminpb.ServerConnections
 	// EndSession ends a login of the console.
 	EndSession(id string)
+	// EndSessionsBefore ends those that began before a time.
+	EndSessionsBefore(time.Time)
 }
 
 // UserConnections lists a user's connections to all servers, and ends them if that is asked for.
 func (x *Inspector) UserConnections(ctx context.Context, r *adminpb.UserConnectionsRequest) *adminpb.UserConnectionsResponse {
 	// A proxy may be asked twice, so the answer to a request that disconnects may be an empty list.
 	listed := map[uint64]*adminpb.ServerConnections{}
-	samples := x.gather(ctx, &adminpb.SampleRequest{Connections: &adminpb.UserConnectionsRequest{User: r.User}})
+	samples := x.gatherFromAll(ctx, &adminpb.SampleRequest{Connections: &adminpb.UserConnectionsRequest{User: r.User}})
 	for _, s := range samples {
 		listed[s.Server.Id] = s.Connections
 	}
 	if r.Disconnect {
-		samples = x.gather(ctx, &adminpb.SampleRequest{Connections: r})
+		samples = x.gatherFromAll(ctx, &adminpb.SampleRequest{Connections: r, EndingId: newEndingID()})
 	}
 	resp := &adminpb.UserConnectionsResponse{}
 	for _, s := range samples {
@@ -41,7 +44,7 @@ func (x *Inspector) UserConnections(ctx context.Context, r *adminpb.UserConnecti
 // EndSession ends a login of the console on all servers, and returns the names of those that do not answer.
 func (x *Inspector) EndSession(ctx context.Context, id string) (missed []string) {
 	x.cfg.Clients.EndSession(id) // also if this server is no longer a member
-	for _, s := range x.gather(ctx, &adminpb.SampleRequest{EndSession: id}) {
+	for _, s := range x.gatherFromAll(ctx, &adminpb.SampleRequest{EndSession: id, EndingId: newEndingID()}) {
 		if s.Server.Error != "" {
 			missed = append(missed, s.Server.Name)
 		}

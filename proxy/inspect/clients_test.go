@@ -17,7 +17,24 @@ import (
 )
 
 // endedClients counts the requests that end connections or a session.
-type endedClients struct{ ended int }
+type endedClients struct {
+	ended  int
+	before time.Time
+}
+
+func (c *endedClients) EndSessionsBefore(t time.Time) { c.before = t }
+
+// knowing completes the configuration of a server whose cluster has some proxies.
+func knowing(cfg Config, proxies ...uint64) Config {
+	var list placementpb.ProxyList
+	for _, id := range proxies {
+		list = append(list, &placementpb.Proxy{Id: id})
+	}
+	cfg.Proxies = func() placementpb.ProxyList { return list }
+	cfg.Revision = func() int64 { return 1 }
+	cfg.Connections = func() uint64 { return 0 }
+	return cfg
+}
 
 func (c *endedClients) EndSession(string) { c.ended++ }
 
@@ -41,7 +58,7 @@ func TestRestartedMemberReachesTheClientsOfItsProxy(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				started, clients := time.Now(), &endedClients{}
 				members := func() []*placementpb.Node { return []*placementpb.Node{{NodeId: 1}} }
-				member := New(Config{Meters: &usage.Cluster{Survey: usage.Survey{NodeID: 1}}, Members: members, Clients: &endedClients{}})
+				member := New(knowing(Config{Meters: &usage.Cluster{Survey: usage.Survey{NodeID: 1}}, Members: members, Clients: &endedClients{}}, 2))
 				member.Register(grpc.NewServer())
 				poll := func(_ uint64, _ string, in, out proto.Message, timeout time.Duration, done func(error)) func() {
 					ctx, cancel := context.WithTimeout(t.Context(), timeout)
@@ -59,7 +76,7 @@ func TestRestartedMemberReachesTheClientsOfItsProxy(t *testing.T) {
 				g := background.NewGroup(background.System{})
 				defer g.Wait()
 				defer g.Stop()
-				New(Config{Meters: &usage.Cluster{Survey: usage.Survey{NodeID: 2, Call: poll}}, Standalone: true, Members: members, Clients: clients}).Start(g)
+				New(knowing(Config{Meters: &usage.Cluster{Survey: usage.Survey{NodeID: 2, Call: poll}}, Standalone: true, Members: members, Clients: clients}, 2)).Start(g)
 				end(t.Context(), member)
 				if clients.ended != 1 {
 					t.Errorf("the proxy got %d requests, want 1", clients.ended)
@@ -67,4 +84,34 @@ func TestRestartedMemberReachesTheClientsOfItsProxy(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestProxyCarriesOutEachMissedEndingOnce(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		members := func() []*placementpb.Node { return []*placementpb.Node{{NodeId: 1}} }
+		ofMember, ofProxy, started := &endedClients{}, &endedClients{}, time.Now()
+		member := New(knowing(Config{Meters: &usage.Cluster{Survey: usage.Survey{NodeID: 1}}, Members: members, Clients: ofMember}, 2))
+		proxy := New(Config{Standalone: true, Clients: ofProxy})
+		if missed := member.EndSession(t.Context(), "old"); len(missed) != 1 {
+			t.Errorf("the sign-out has missed %q", missed)
+		}
+		<-time.After(time.Hour) // on the clock of the bubble
+		ofMember.ended = 0
+		resp := member.UserConnections(t.Context(), &adminpb.UserConnectionsRequest{User: "alice", Disconnect: true})
+		if len(resp.Servers) != 2 || resp.Servers[1].Server.Error == "" || ofMember.ended != 1 {
+			t.Errorf("after an hour, %d disconnects at the member, and %v", ofMember.ended, resp)
+		}
+
+		recent, known := member.Endings(time.Minute)
+		if !proxy.CatchUp(recent, known, time.Minute) || ofProxy.ended != 1 {
+			t.Errorf("%d endings of the last minute", ofProxy.ended)
+		}
+		recent, known = member.Endings(2 * time.Hour)
+		if proxy.CatchUp(recent, known, time.Hour) || ofProxy.ended != 2 || !ofProxy.before.IsZero() {
+			t.Errorf("after all endings: %+v", ofProxy)
+		}
+		if proxy.CatchUp(recent, known, 2*time.Hour); !ofProxy.before.Equal(started) {
+			t.Errorf("after an absence since before the member's start, sessions before %v have ended", ofProxy.before)
+		}
+	})
 }

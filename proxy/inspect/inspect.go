@@ -32,6 +32,11 @@ type Config struct {
 	Date func() time.Time
 	// Members returns the members as this server knows them.
 	Members func() []*placementpb.Node
+	// Proxies returns the standalone proxies that the cluster knows, and Revision the newest that this server does.
+	Proxies  func() placementpb.ProxyList
+	Revision func() int64
+	// Connections counts those of a standalone proxy's clients.
+	Connections func() uint64
 	// Events is the member's own log. A standalone proxy has none.
 	Events *EventLog
 	// TLSFiles describes those that this server uses.
@@ -52,11 +57,12 @@ type Inspector struct {
 
 	cfg     Config
 	proxies proxies
+	endings endings
 }
 
 // New returns an Inspector. Its samples are bounded in time only after Start.
 func New(cfg Config) *Inspector {
-	return &Inspector{cfg: cfg, Sampler: NewSampler(time.Now()), proxies: proxies{byID: map[uint64]*proxy{}}}
+	return &Inspector{cfg: cfg, Sampler: NewSampler(time.Now()), proxies: proxies{byID: map[uint64]*proxy{}}, endings: endings{since: time.Now()}}
 }
 
 // Start does the background work until the group stops.
@@ -140,9 +146,16 @@ func (x *Inspector) TLS(ctx context.Context) (servers []*adminpb.ServerTLS) {
 	return servers
 }
 
-// gather returns one sample for each server, members first.
+// gather returns one sample for each server that should run, members first.
 func (x *Inspector) gather(ctx context.Context, r *adminpb.SampleRequest) []*adminpb.ServerSample {
-	r.ClusterId = x.cfg.Meters.ClusterID
+	samples := x.gatherReached(ctx, r)
+	return withProxies(samples, x.unreachedProxies(samples))
+}
+
+// gatherReached returns one sample for each member, and then for each proxy that polls one of them.
+func (x *Inspector) gatherReached(ctx context.Context, r *adminpb.SampleRequest) []*adminpb.ServerSample {
+	r = proto.CloneOf(r) // The calls of an earlier round may still read it.
+	r.ClusterId, r.Revision = x.cfg.Meters.ClusterID, x.cfg.Revision()
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
 	members := x.cfg.Members()
@@ -196,11 +209,16 @@ func answerOf(m *placementpb.Node, err error) *adminpb.ServerAnswer {
 // sample returns this server's own traffic, events, TLS files or connections, or ends a session.
 func (x *Inspector) sample(r *adminpb.SampleRequest) *adminpb.ServerSample {
 	s := &adminpb.ServerSample{Server: &adminpb.ServerAnswer{Id: x.cfg.Meters.NodeID, Name: x.cfg.Name, Proxy: x.cfg.Standalone, Release: x.cfg.Release}}
-	if c := r.GetConnections(); c != nil {
-		s.Connections = x.cfg.Clients.UserConnections(c)
+	if x.cfg.Standalone && r != nil {
+		s.Server.Connections = new(x.cfg.Connections())
+		s.Server.LagRevisions = new(uint64(max(r.Revision-x.cfg.Revision(), 0)))
 	}
-	if id := r.GetEndSession(); id != "" {
-		x.cfg.Clients.EndSession(id)
+	if c := r.GetConnections(); c != nil {
+		s.Connections = x.cfg.Clients.UserConnections(&adminpb.UserConnectionsRequest{User: c.User})
+	}
+	if r.GetEndSession() != "" || r.GetConnections().GetDisconnect() {
+		id := cmp.Or(r.EndingId, newEndingID()) // Release 0.9.0 sends none.
+		x.end(&placementpb.Ending{Id: id, Session: r.EndSession, User: r.Connections.GetUser()})
 	}
 	if top := r.GetTop(); top != nil {
 		s.Top = x.Sampler.Top(top, time.Now())

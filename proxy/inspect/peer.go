@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"strings"
-	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -14,9 +13,8 @@ import (
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
-// Register serves a member's part to the other servers. Call it just before s begins to serve.
+// Register serves a member's part to the other servers.
 func (x *Inspector) Register(s grpc.ServiceRegistrar) {
-	x.proxies.returnedAt.Store(new(time.Now().Add(returnTime)))
 	adminpb.RegisterInspectionServer(s, peerServer{x: x})
 }
 

@@ -6,7 +6,6 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -20,39 +19,41 @@ const (
 	// A poll without a request ends after pollTimeout. One that failed is repeated after pollPause.
 	pollTimeout = 10 * time.Second
 	pollPause   = 100 * time.Millisecond
-	// Proxies poll a restarted member within returnTime, because the transport redials at least every 1.2 s.
-	// It must be below answerTimeout.
-	returnTime = 1200*time.Millisecond + pollPause
-	// A proxy that stops polling is listed as not answering until forgetAfter.
-	forgetAfter = time.Minute
 	maxProxies  = 1000
 )
 
-// proxies are the standalone proxies that poll this member.
+// proxies are the standalone proxies that poll this member now. The cluster's list says which there should be.
 type proxies struct {
 	sync.Mutex
 	byID map[uint64]*proxy
 	// pending has the chan *adminpb.ServerSample for the answer of each request in flight, by its number.
 	pending sync.Map
-	// returnedAt is the end of returnTime. It is nil until this member serves its peers.
-	returnedAt atomic.Pointer[time.Time]
 }
 
 type proxy struct {
 	id       uint64
 	name     string
 	requests chan *adminpb.PollResponse
-	// polledAt is when the last poll began, under the lock of proxies. gone says that it was broken off.
+	// polledAt is when the last poll began, and polls counts them, both under the lock of proxies.
 	polledAt time.Time
-	gone     atomic.Bool
+	polls    uint64
 }
 
-// list forgets the proxies that are long gone, and returns the others.
+// list forgets the proxies whose next poll is overdue, and returns the others.
 func (p *proxies) list() []*proxy {
 	p.Lock()
 	defer p.Unlock()
-	maps.DeleteFunc(p.byID, func(_ uint64, one *proxy) bool { return time.Since(one.polledAt) > forgetAfter })
+	maps.DeleteFunc(p.byID, func(_ uint64, one *proxy) bool { return time.Since(one.polledAt) > pollTimeout+answerTimeout })
 	return slices.Collect(maps.Values(p.byID))
+}
+
+// brokenOff forgets a proxy, unless it has polled again.
+func (p *proxies) brokenOff(one *proxy, poll uint64) {
+	p.Lock()
+	defer p.Unlock()
+	if p.byID[one.id] == one && one.polls == poll {
+		delete(p.byID, one.id)
+	}
 }
 
 // polled takes a proxy's answer, and waits for its next request.
@@ -69,8 +70,9 @@ func (p *proxies) polled(ctx context.Context, r *adminpb.PollRequest) (*adminpb.
 		p.byID[who.Id] = one
 	}
 	one.polledAt = time.Now()
+	one.polls++
+	poll := one.polls
 	p.Unlock()
-	one.gone.Store(false)
 	if answer, ok := p.pending.LoadAndDelete(r.Answers); ok {
 		answer.(chan *adminpb.ServerSample) <- r.Sample
 	}
@@ -81,7 +83,7 @@ func (p *proxies) polled(ctx context.Context, r *adminpb.PollRequest) (*adminpb.
 	case <-time.After(pollTimeout):
 		return &adminpb.PollResponse{}, nil
 	case <-ctx.Done():
-		one.gone.Store(true)
+		p.brokenOff(one, poll)
 		return nil, status.FromContextError(ctx.Err()).Err()
 	}
 }
@@ -89,9 +91,6 @@ func (p *proxies) polled(ctx context.Context, r *adminpb.PollRequest) (*adminpb.
 // ask passes a request to a proxy. A proxy that does not answer is named in an empty sample.
 func (p *proxies) ask(ctx context.Context, one *proxy, r *adminpb.SampleRequest) *adminpb.ServerSample {
 	silent := &adminpb.ServerSample{Server: &adminpb.ServerAnswer{Id: one.id, Name: one.name, Proxy: true, Error: noAnswer}}
-	if one.gone.Load() {
-		return silent
-	}
 	number, answer := rand.Uint64()|1, make(chan *adminpb.ServerSample, 1)
 	p.pending.Store(number, answer)
 	defer p.pending.Delete(number)
@@ -108,12 +107,8 @@ func (p *proxies) ask(ctx context.Context, one *proxy, r *adminpb.SampleRequest)
 	}
 }
 
-// sampleWithProxies returns this member's sample, then those of its proxies. A member forgets its proxies in a
-// restart, so a request about connections or a session first waits until they have returned.
+// sampleWithProxies returns this member's sample, then those of its proxies.
 func (x *Inspector) sampleWithProxies(ctx context.Context, r *adminpb.SampleRequest) *adminpb.SampleResponse {
-	if at := x.proxies.returnedAt.Load(); at != nil && (r.Connections != nil || r.EndSession != "") {
-		time.Sleep(time.Until(*at))
-	}
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout/2)
 	defer cancel()
 	var proxies []*proxy

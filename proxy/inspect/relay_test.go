@@ -45,7 +45,7 @@ func TestTopCountsEachServerOnce(t *testing.T) {
 	}
 	for _, id := range []uint64{1, 2, 4, 5} {
 		meters := &usage.Cluster{Survey: usage.Survey{ClusterID: 7, NodeID: id, Call: start}}
-		servers[id] = New(Config{Meters: meters, Standalone: id >= 4, Members: func() []*placementpb.Node { return members }})
+		servers[id] = New(knowing(Config{Meters: meters, Standalone: id >= 4, Members: func() []*placementpb.Node { return members }}, 4, 5))
 		ticket, _ := servers[id].Sampler.DrawCost(Write, Cost{})
 		servers[id].Sampler.Record(ticket, Operation{Key: fmt.Append(nil, id)})
 	}

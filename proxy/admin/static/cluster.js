@@ -11,7 +11,7 @@ export function showStatus(status, { top, events } = {}) {
   show($('#identity'), `cluster ${hexID(status.clusterId)}`);
   document.title = `Hawser: ${status.health}`;
   notice('#summary', status.unknown.join(' '));
-  showSummary(status, top?.servers.filter((s) => s.proxy) ?? []);
+  showSummary(status, status.proxies ?? []);
   showProblems([...status.problems, ...(status.warnings ?? [])]);
   showNodes(status, top?.servers ?? [], events?.down ?? []);
   show($('#moves'), ...(status.tenantMoves ?? []).slice(0, maxJobs).map(tenantMove));
@@ -46,7 +46,9 @@ function nodesTile({ nodes }) {
 
 function proxiesTile(proxies) {
   const silent = proxies.filter((p) => p.error).length;
-  return tile('proxies', 'Proxies', `${proxies.length - silent} of ${proxies.length} up`, silent ? `${silent} not answering` : 'all answering', silent ? 'warn' : '');
+  const stopped = proxies.filter((p) => p.stopped).length;
+  const note = [silent && `${silent} not answering`, stopped && `${stopped} stopped`].filter(Boolean).join(', ') || 'all answering';
+  return tile('proxies', 'Proxies', `${proxies.length - silent - stopped} of ${proxies.length} up`, note, silent ? 'warn' : '');
 }
 
 function survivesTile({ failuresSurvived, failuresWanted, metaFailuresSurvived, rangeFailuresSurvived, zoneFailuresSurvived }) {
@@ -124,9 +126,9 @@ function ordered({ nodes, problems, sequencerNodeId }) {
   return [...nodes].sort((a, b) => rank(a) - rank(b) || byName(a, b));
 }
 
-// showNodes takes the servers of Top, of which the proxies follow the members, and the members that ListEvents names as down.
+// showNodes lists the members and then the proxies. It takes the servers of Top, and the members that ListEvents names as down.
 function showNodes(status, servers, down) {
-  const proxies = servers.filter((s) => s.proxy).sort(byName).map((s) => ({ ...s, nodeId: s.id, role: 'proxy', alive: !s.error }));
+  const proxies = (status.proxies ?? []).map((s) => ({ ...s, nodeId: s.id, role: 'proxy', alive: !s.error && !s.stopped }));
   const calls = new Map(servers.map((s) => [s.id, s.calls]));
   const callRate = (c) => (c.reads?.perSecond ?? 0) + (c.writes?.perSecond ?? 0);
   const errors = (c) => el('span', allErrorRate(c) ? 'bad' : '', rate(allErrorRate(c)));
@@ -143,6 +145,7 @@ function showNodes(status, servers, down) {
     if (n.unfitReason) return el('span', 'state bad', `unfit: ${n.unfitReason}`);
     if (n.catchingUp) return el('span', 'state warn', 'catching up');
     if (n.alive) return el('span', 'state good', 'up');
+    if (n.stopped) return el('span', 'state warn', 'stopped');
     if (n.proxy) return el('span', 'state bad', 'not answering');
     const lost = down.find((e) => e.nodeId === n.nodeId);
     return el('span', 'state bad', lost ? `down since ${eventTime(lost)}` : 'down');
@@ -159,6 +162,7 @@ function showNodes(status, servers, down) {
     ['Read p99', ofCalls((c) => milliseconds(c.reads?.p99Ms)), 'number'],
     ['Write p99', ofCalls((c) => milliseconds(c.writes?.p99Ms)), 'number'],
     ['Errors/s', ofCalls(errors), 'number'],
+    ...(proxies.length ? [['Connections', (n) => count(n.connections), 'number'], ['Lag', (n) => count(n.lagRevisions), 'number']] : []),
     ['Replicas', (n) => count(n.replicas), 'number'],
     ['Leaders', (n) => count(n.leaders), 'number'],
     ['Writes/s', (n) => rate(n.alive ? n.writesPerSecond : null), 'number'],

@@ -38,7 +38,7 @@ func newCluster(t *testing.T) *cluster {
 	}
 	t.Parallel()
 	c := &cluster{site: newSite(t), addresses: map[string]string{}, running: map[string]*child.Process{}, logs: map[string]*child.Log{}}
-	for _, name := range []string{"n1", "n2", "n3", "px"} {
+	for _, name := range []string{"n1", "n2", "n3", "px", "p1", "p2"} {
 		c.addresses[name] = ports.Consecutive(t, 3)
 	}
 	c.env = append(c.env, "HAWSER_DIR=p", "ETCDCTL_ENDPOINTS=https://"+c.addresses["n1"], "ETCDCTL_DIAL_TIMEOUT=30s", "ETCDCTL_COMMAND_TIMEOUT=30s",
@@ -73,11 +73,14 @@ func (c *cluster) copy(names ...string) {
 func (c *cluster) start(name string) {
 	line := "--config-file machines/" + name + "/hawser.yaml"
 	if name == "px" {
-		join := regexp.MustCompile(`initial-advertise-peer-urls: (.*)`).FindStringSubmatch(c.read("p/n1/hawser.yaml"))[1]
-		line = fmt.Sprintf("proxy --join %s --listen-client-urls https://%s", join, c.addresses[name]) + strings.ReplaceAll(
-			" --cert-file @server.crt --key-file @server.key --client-cert-auth --trusted-ca-file @ca.crt --client-crl-file @ca.crl"+
-				" --peer-cert-file @peer.crt --peer-key-file @peer.key --peer-trusted-ca-file @peer-ca.crt --peer-crl-file @peer-ca.crl", "@", "machines/px/")
+		line = strings.ReplaceAll(c.bareProxy(), " p/px/", " machines/px/") +
+			" --client-crl-file machines/px/ca.crl --peer-crl-file machines/px/peer-ca.crl --audit-log-path machines/px/audit.log"
 	}
+	c.serve(name, line)
+}
+
+// serve runs a command line as the server with a name.
+func (c *cluster) serve(name, line string) {
 	cmd, log := c.command(context.Background(), line), new(child.Log)
 	cmd.Stderr = log
 	process, err := child.Supervise(cmd)

@@ -56,6 +56,7 @@ func TestGuides(t *testing.T) {
 	r.take("kubernetes", "rule set") // TestKubernetesWithNodesForBusyResources has this and the next.
 	r.take("kubernetes", "--etcd-servers-overrides")
 	r.take("production", "apt install")
+	r.take("production", "--proxy") // TestProductionGuideAddsProxies has it.
 	r.take("monitoring", "scrape_configs")
 	r.take("security", "--peer-trusted-ca-file")
 	// TestProductionGuide has these.

@@ -46,3 +46,18 @@ func TestProductionGuide(t *testing.T) {
 	r.await("etcdctl member list; hawser cert check", `started, n4, [^\n]*, false\n.*in use at[^\n]*n4`)
 	r.await("ETCDCTL_ENDPOINTS=https://10.0.0.4:2379 etcdctl get /secret; hawser cluster get", "in-the-clear.*backup-recipients=none")
 }
+
+func TestProductionGuideAddsProxies(t *testing.T) {
+	r := &reader{site: newGuideSite(t), unread: runbook.Read(t, "production")}
+	r.install("")
+	commands := r.take("production", "--proxy")
+	if n := strings.Count(commands, "\n"); n != 3 {
+		t.Errorf("the guide takes %d commands, and promises three", n)
+	}
+	r.run(commands, "root@10.0.0.12:/etc/hawser-proxy")
+	r.startProxy("p1")
+	r.startProxy("p2")
+	r.await("hawser cluster status; hawser cert check", `healthy.*Proxies:? +2 of 2 up.*in use at[^\n]*p[12]`)
+	r.run("export ETCDCTL_ENDPOINTS=https://10.0.0.11:2379; etcdctl put /through a-proxy; etcdctl endpoint health --cluster; etcdctl member list", "OK.*healthy.*healthy.*, p[12], .*, p[12], ")
+	r.await("cat audit-logs/p1.log", "/through")
+}

@@ -22,13 +22,13 @@ import (
 // hangLimit bounds one command, and the repetitions of one.
 const hangLimit = 2 * time.Minute
 
-// guideAddress also takes in what shows that an address names a machine to ssh, or a node to `hawser init`.
-var guideAddress = regexp.MustCompile(`(@|\bn\d=)?10\.0\.\d+\.\d+(:\d+)?`)
+// guideAddress also takes in what shows that an address names a machine to ssh, or a node or a proxy to `hawser init`.
+var guideAddress = regexp.MustCompile(`(@|\b[np]\d=)?10\.0\.\d+\.\d+(:\d+)?`)
 
 // remoteCommands stand in for the programs that reach other machines. Each machine is a directory with its /etc/hawser.
 var remoteCommands = map[string]string{
-	"rsync": `[[ ${@: -1} =~ ^(root@.*):/etc/hawser$ ]]; mkdir -p machines; cp -aT "${@: -2:1}" machines/${BASH_REMATCH[1]}`,
-	"ssh":   `[[ ${*:2} = "systemctl enable --now "*hawser ]]; touch machines/$1/enabled`,
+	"rsync": `[[ ${@: -1} =~ ^(root@.*):/etc/hawser(-proxy)?$ ]]; mkdir -p machines; cp -aT "${@: -2:1}" machines/${BASH_REMATCH[1]}`,
+	"ssh":   `[[ ${*:2} = "systemctl enable --now "*hawser?(-proxy) ]]; echo "${@: -1}" > machines/$1/enabled`,
 }
 
 // site stands in for the operator's shell and the machines of the guides. Their addresses become
@@ -90,7 +90,7 @@ func (s *site) localize(text string) string {
 		switch {
 		case address[0] == '@':
 			return address
-		case address[0] == 'n': // The files name the guide's addresses until a test reads them.
+		case address[0] == 'n' || address[0] == 'p': // The files name the guide's addresses until a test reads them.
 			return address + ",127.0.0.1"
 		case !strings.Contains(address, ":"):
 			return "127.0.0.1"
@@ -155,6 +155,16 @@ func (s *site) start(names ...string) {
 		s.write(machine+"/local.yaml", config+"backup-allowed-urls: s3://bucket\n"+s.settings)
 		s.serve(name, "hawser --config-file "+machine+"/local.yaml")
 	}
+}
+
+// startProxy runs the proxy p1 or p2 from the files on its machine, with the command of the unit that is enabled there.
+func (s *site) startProxy(name string) {
+	machine := "machines/root@10.0.0.1" + name[1:]
+	unit, err := os.ReadFile("../../../packaging/" + strings.TrimSpace(s.read(machine+"/enabled")) + ".service")
+	check(s.t, err)
+	start := regexp.MustCompile(`ExecStart=/usr/bin/(.*) /etc/hawser-proxy/(.*)`).FindStringSubmatch(string(unit))
+	s.write(machine+"/local.yaml", strings.ReplaceAll(s.read(machine+"/"+start[2]), "/var/log/hawser-proxy/audit", "audit-logs/"+name))
+	s.serve(name, start[1]+" "+machine+"/local.yaml")
 }
 
 func (s *site) kill(names ...string) {

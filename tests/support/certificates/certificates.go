@@ -89,9 +89,20 @@ func (p Pair) Replace(tb testing.TB, by Pair) {
 // Revoke returns the file of a list that revokes certificates.
 func (a *Authority) Revoke(tb testing.TB, revoked ...Pair) string {
 	tb.Helper()
+	return a.writeList(tb, 0, revoked)
+}
+
+// Hold is Revoke with the reason certificateHold.
+func (a *Authority) Hold(tb testing.TB, held ...Pair) string {
+	tb.Helper()
+	return a.writeList(tb, 6, held)
+}
+
+func (a *Authority) writeList(tb testing.TB, reason int, revoked []Pair) string {
+	tb.Helper()
 	list := &x509.RevocationList{Number: big.NewInt(1), ThisUpdate: time.Now(), NextUpdate: time.Now().Add(time.Hour)}
 	for _, p := range revoked {
-		list.RevokedCertificateEntries = append(list.RevokedCertificateEntries, x509.RevocationListEntry{SerialNumber: p.Serial, RevocationTime: time.Now()})
+		list.RevokedCertificateEntries = append(list.RevokedCertificateEntries, x509.RevocationListEntry{SerialNumber: p.Serial, RevocationTime: time.Now(), ReasonCode: reason})
 	}
 	der, err := x509.CreateRevocationList(rand.Reader, list, a.certificate, a.key)
 	if err != nil {
