@@ -77,7 +77,10 @@ func IsSecure(u url.URL) bool { return u.Scheme == "https" || u.Scheme == "unixs
 // allowed on all.
 func (c *Config) WithSuites(info transport.TLSInfo) transport.TLSInfo {
 	// They were checked when they were read.
-	info.CipherSuites, _ = tlsutil.GetCipherSuites(c.CipherSuites)
+	info.CipherSuites = nil // To crypto/tls, an empty list that is not nil allows no suite.
+	if len(c.CipherSuites) > 0 {
+		info.CipherSuites, _ = tlsutil.GetCipherSuites(c.CipherSuites)
+	}
 	info.MinVersion, _ = tlsutil.GetTLSVersion(c.TLSMinVersion)
 	info.MaxVersion, _ = tlsutil.GetTLSVersion(c.TLSMaxVersion)
 	return info

@@ -325,3 +325,13 @@ func TestTheInitialRootPasswordDoesNotReturn(t *testing.T) {
 		t.Errorf("the second password: %v", err)
 	}
 }
+
+func TestServersSpeakTLS12ByDefault(t *testing.T) {
+	c := newCluster(t)
+	c.add("", "n1")
+	older := c.tls("p/operator/root")
+	older.MaxVersion = tls.VersionTLS12
+	conn, err := tls.Dial("tcp", c.addresses["n1"], older)
+	c.check(err)
+	c.check(conn.Close())
+}
