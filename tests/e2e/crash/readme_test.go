@@ -73,14 +73,18 @@ func TestReadmeCommandsWork(t *testing.T) {
 				"ETCD_LISTEN_PEER_URLS=http://"+r.peers[0], "ETCD_INITIAL_ADVERTISE_PEER_URLS=http://"+r.peers[0])
 			server.await("ready to serve client requests")
 		case strings.HasPrefix(c.script, "make cluster"):
-			if server == nil || watch == nil {
-				t.Fatal("the README no longer starts a server and a watch before the cluster; update this test")
+			if server == nil {
+				t.Fatal("the README no longer starts a server before the cluster; update this test")
 			}
-			watch.await("PUT\n/stock/apple\n5\nPUT\n/sold/apple\n1\nDELETE\n/fruit/apple\n")
-			watch.interrupt()
 			server.interrupt()
 			server = r.start("make -o build cluster", "CLIENT_PORTS="+portList(r.clients), "PEER_PORTS="+portList(r.peers))
 			server.await("Ctrl-C stops them")
+		case strings.HasPrefix(c.script, "hawser --name"):
+			r.start(c.script).await("ready to serve client requests")
+		case strings.HasPrefix(c.script, "hawser range list"):
+			if got := r.run(c.script); !regexp.MustCompile(`n4 .* users\n`).MatchString(got) {
+				t.Errorf("the prefix has not spread:\n%s", got)
+			}
 		case words[0] == "make":
 			r.run("make -n " + strings.TrimPrefix(c.script, "make "))
 		case strings.HasPrefix(c.script, "etcdctl watch"):
@@ -100,15 +104,16 @@ func TestReadmeCommandsWork(t *testing.T) {
 		}
 	}
 	if watch == nil {
-		t.Error("the README's tour was not found")
+		t.Fatal("the README's tour was not found")
 	}
+	watch.await("PUT\n/users/000001\nann\nPUT\n/users/100000\nbob\nPUT\n/total\n2\n")
 }
 
 // readmeRun is a scratch checkout with prebuilt binaries, and the addresses of its nodes.
 type readmeRun struct {
 	t              *testing.T
 	dir            string
-	clients, peers [3]string
+	clients, peers [4]string
 }
 
 func newReadmeRun(t *testing.T) *readmeRun {
@@ -134,7 +139,7 @@ func newReadmeRun(t *testing.T) *readmeRun {
 	return r
 }
 
-func portList(addresses [3]string) string {
+func portList(addresses [4]string) string {
 	return strings.ReplaceAll(strings.Join(addresses[:], " "), "127.0.0.1:", "")
 }
 
@@ -152,6 +157,7 @@ func (r *readmeRun) command(ctx context.Context, script string, env ...string) *
 	reserved := map[string]string{
 		"127.0.0.1:2379": r.clients[0], "127.0.0.1:22379": r.clients[1], "127.0.0.1:32379": r.clients[2],
 		"127.0.0.1:2380": r.peers[0], "127.0.0.1:22380": r.peers[1], "127.0.0.1:32380": r.peers[2],
+		"127.0.0.1:42379": r.clients[3], "127.0.0.1:42380": r.peers[3],
 	}
 	script = runbook.Address.ReplaceAllStringFunc(script, func(address string) string {
 		if reserved[address] == "" {

@@ -47,6 +47,7 @@ func TestGuides(t *testing.T) {
 	// The tests of the recipes have these.
 	delete(r.unread, "sites")
 	delete(r.unread, "hot-prefix")
+	delete(r.unread, "large-cluster")
 	for _, block := range runbook.Section(t, "operations", "Change all addresses") {
 		r.take("operations", block)
 	}
