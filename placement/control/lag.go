@@ -13,6 +13,8 @@ import (
 const (
 	// toleratedLag is replayed in a small part of an election timeout.
 	toleratedLag = 8 << 20
+	// longestReplay takes about an election timeout.
+	longestReplay = 64 << 20
 	// A voter that has missed one part in missedShare of a range, or of mostReplayed, is about to need a snapshot.
 	missedShare, mostReplayed = 4, 4 << 30
 	// lagMemory is how long a report holds. A range that is no longer written gets no further one.
@@ -95,8 +97,8 @@ func (f *rangeFigures) snapshotIsNear() bool {
 	return missedShare*f.lag.missed() > float64(min(f.bytes, mostReplayed))
 }
 
-// isOutgrown reports whether a voter has missed more than a short copy, and half of this range, which is all that its log keeps.
-// So the copies for an absence are at most twice its writes.
+// isOutgrown reports whether a voter has missed more than longestReplay, and a good part of this range.
+// So the copies for an absence are at most missedShare times its writes.
 func (f *rangeFigures) isOutgrown() bool {
-	return f.lag.missed() > planner.PieceBytes && 2*f.lag.ownWritten > float64(max(f.bytes, toleratedLag))
+	return f.lag.missed() > longestReplay && missedShare*f.lag.ownWritten > float64(max(f.bytes, toleratedLag))
 }

@@ -74,7 +74,7 @@ type Range struct {
 	// BuriesSplits: it is being written, and its log has splits that a lagging voter needs. Once that log is
 	// dropped, the voter needs snapshots of all the ranges that were split off.
 	BuriesSplits bool
-	// Outgrown: a voter has missed so much of it that it needs a whole new copy.
+	// Outgrown: a voter has missed so much of it that a new copy takes about as long as its replay.
 	Outgrown bool
 	// Refused: a member has refused its snapshot as too large, so it is split, even during a copy.
 	Refused bool

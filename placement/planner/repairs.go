@@ -112,7 +112,7 @@ func (s *step) abandonMoves() {
 	}
 }
 
-// replaceOutgrown gives a live member the pieces that an absent voter would have to copy anyway. A quorum that
+// replaceOutgrown gives a live member the pieces of which an absent voter has missed much. A quorum that
 // comes to need that voter then does not wait for them.
 func (s *step) replaceOutgrown() {
 	if s.Paused || s.repairing {
@@ -129,7 +129,7 @@ func (s *step) replaceOutgrown() {
 			continue
 		}
 		if to := s.layout.Destination(&r.Group, absent.NodeID); to != nil && s.canReceive(to) {
-			detail := fmt.Sprintf("%s is down, and has missed most of its %s", absent.name(), sizeText(r.Bytes))
+			detail := fmt.Sprintf("%s is down, and has missed over a quarter of its %s", absent.name(), sizeText(r.Bytes))
 			s.move(i, absent, to, Cause{rangepb.MoveReason_MOVE_REASON_BYTES, detail})
 		}
 	}

@@ -73,7 +73,7 @@ func TestALargeRangeIsSplitOnceAVoterHasMissedMoreThanAShortReplay(t *testing.T)
 	}
 }
 
-func TestAPieceThatAnAbsentVoterHasMostlyMissedMovesToALiveMember(t *testing.T) {
+func TestAPieceOfWhichAnAbsentVoterHasMissedMuchMovesToALiveMember(t *testing.T) {
 	const mib = 1 << 20
 	for name, c := range map[string]struct {
 		down, lags bool
@@ -82,7 +82,7 @@ func TestAPieceThatAnAbsentVoterHasMostlyMissedMovesToALiveMember(t *testing.T) 
 		moves      bool
 	}{
 		"all keep up":       {bytes: 200 * mib, writeBytes: 20 * mib},
-		"a short copy":      {down: true, bytes: 200 * mib, writeBytes: 5 * mib},
+		"a short replay":    {down: true, bytes: 100 * mib, writeBytes: 2 * mib},
 		"much missed":       {down: true, bytes: 200 * mib, writeBytes: 20 * mib, moves: true},
 		"it is cut before":  {down: true, bytes: 4096 * mib, writeBytes: 20 * mib},
 		"a voter only lags": {lags: true, bytes: 200 * mib, writeBytes: 50 * mib},
