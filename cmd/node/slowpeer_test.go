@@ -43,7 +43,9 @@ func TestRepeatedQuestionsOutlastASlowHandshake(t *testing.T) {
 	t.Cleanup(server.Stop)
 
 	urls := config.URLStrings([]url.URL{{Scheme: "https", Host: l.Addr().String()}})
-	joins, ofProxy := n.joinNode(1).Network, n.asker((&Proxy{process: n}).descriptionOf, 0)
+	standalone := &Proxy{process: n}
+	standalone.beginBriefings()
+	joins, ofProxy := n.joinNode(1).Network, n.asker(standalone.descriptionOf, 0)
 	for name, ask := range map[string]func(context.Context) error{
 		"a probe of --join": func(ctx context.Context) error {
 			return runTask(ctx, func(t *background.Task) error {

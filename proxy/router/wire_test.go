@@ -15,6 +15,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proto/rangewire"
 	"github.com/hawser-kv/hawser/proxy/remote"
+	"github.com/hawser-kv/hawser/proxy/watch"
 	rangeremote "github.com/hawser-kv/hawser/range/remote"
 )
 
@@ -29,6 +30,8 @@ type elsewhere struct {
 type nothingTaken struct{ remote.Watch }
 
 func (nothingTaken) Taken(rangepb.Span) int64 { return 0 }
+
+func (nothingTaken) SpanDemand() *watch.SpanDemand { return new(watch.SpanDemand) }
 
 // putElsewhere makes the ranges of a world those of another node.
 func (w *world) putElsewhere() {
