@@ -81,6 +81,7 @@ func TestReadmeCommandsWork(t *testing.T) {
 			server.await("Ctrl-C stops them")
 		case strings.HasPrefix(c.script, "hawser --name"):
 			r.start(c.script).await("ready to serve client requests")
+			r.run("until hawser node list | grep -q 'n4 .* voter'; do sleep 0.1; done")
 		case strings.HasPrefix(c.script, "hawser range list"):
 			if got := r.run(c.script); !regexp.MustCompile(`n4 .* users\n`).MatchString(got) {
 				t.Errorf("the prefix has not spread:\n%s", got)
