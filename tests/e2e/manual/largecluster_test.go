@@ -14,10 +14,10 @@ func TestLargeClusterGuide(t *testing.T) {
 	r := &reader{site: newGuideSite(t), unread: runbook.Read(t, guide)}
 	first, added := []string{"n1", "n2", "n3", "n4", "n5", "n6"}, []string{"n7", "n8", "n9"}
 	all := slices.Concat(first, added)
-	// eachHasData passes if that many nodes hold at least 10 MB.
+	// eachHasData passes if that many nodes hold a range with over 10,000 keys.
 	eachHasData := func(nodes string) {
 		t.Helper()
-		r.await(`hawser node list -o json | grep -Eo '"bytes": ?"?[0-9]{8,}' | wc -l`, "^"+nodes+"\n")
+		r.await(`hawser range list | awk '$6 + 0 > 10000 { print $10 }' | tr , '\n' | sort -u | wc -l`, "^"+nodes+"\n")
 	}
 
 	r.run(r.take(guide, "hawser init"), "")
