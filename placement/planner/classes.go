@@ -35,8 +35,8 @@ const (
 	loadTolerance = 0.2
 	// leastGapBytes falls to one part in gapDivisor of range-max-bytes. A rebalance has none.
 	leastGapBytes, gapDivisor = 32 << 20, 8
-	// Below ampleCapacity, that gap and the size of a range that moves for its load fall with the smallest disk.
-	ampleCapacity = 2 << 30
+	// Below ampleCapacity, that gap and the size of a range that moves for its load fall with the smallest disk, down to leastCapacity.
+	ampleCapacity, leastCapacity = 2 << 30, 256 << 20
 	// A cut leaves both sides leastPieceShare of a member's amount, and leastPieceBytes.
 	leastPieceShare, leastPieceBytes = 0.03, 1 << 20
 )
@@ -57,7 +57,7 @@ func scaleOf(members []Member) float64 {
 			least = min(least, m.Capacity)
 		}
 	}
-	return float64(least) / ampleCapacity
+	return float64(max(least, leastCapacity)) / ampleCapacity
 }
 
 // class is the ranges of a rule that are balanced together, by one measure.
