@@ -242,9 +242,10 @@ func (r *rangeRecovery) print(p *adminpb.RangeRecovery) {
 		r.out.line("Lost:        nothing")
 	} else {
 		r.out.line("May be lost: changes at revisions %d to %d", p.KeptRevision+1, p.LastRevision)
+		r.out.line("May be torn: any transaction at those revisions that also wrote other keys")
 	}
 	if len(p.Transactions) > 0 {
-		r.out.line("May be torn: the transactions at revisions %s, and others among those changes", numberList(p.Transactions))
+		r.out.line("Such as:     those at revisions %s; this list may be incomplete", numberList(p.Transactions))
 	}
 	if p.EndedLeaseKeys > 0 {
 		r.out.line("Deleted:     %s whose leases had ended", risk.Amount(p.EndedLeaseKeys, "key"))

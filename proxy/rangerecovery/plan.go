@@ -85,19 +85,32 @@ func checkRequest(what *adminpb.PlanRangeRecoveryRequest) error {
 }
 
 // planNothing returns the plan for a range that has a quorum. That is an error, unless a recovery has given it one.
+// The plan then shows all that this recovery and those of its successors may have lost.
 func (s *survey) planNothing(rangeID uint64) (*plan, error) {
 	earlier := cmp.Or(s.Recoveries.Of(rangeID), s.origin(rangeID))
 	if earlier == nil {
 		return nil, status.Errorf(codes.FailedPrecondition, "hawser: range %d has a quorum, so there is nothing to recover", rangeID)
 	}
+	keys := earlier.Successor.Span()
+	shown := &adminpb.RangeRecovery{RangeIds: earlier.RangeIds, KeptRevision: earlier.Kept, LastRevision: earlier.Last}
 	for later := earlier; later != nil; later = s.Recoveries.Of(later.Successor.RangeId) {
-		earlier = later
+		earlier, keys = later, rangepb.Union([]rangepb.Span{keys, later.Successor.Span()})[0]
+		addLoss(shown, later)
 	}
-	return &plan{earlier: earlier, shown: &adminpb.RangeRecovery{
-		RangeIds: earlier.RangeIds, Start: earlier.Successor.Start, End: earlier.Successor.End,
-		NodeId: earlier.Founder(), NodeName: s.members.Get(earlier.Founder()).GetName(),
-		KeptRevision: earlier.Kept, LastRevision: earlier.Last, NewRangeId: earlier.Successor.RangeId, FirstRevision: earlier.Floor,
-	}}, nil
+	shown.Start, shown.End = keys.Start, keys.End
+	shown.NodeId, shown.NodeName = earlier.Founder(), s.members.Get(earlier.Founder()).GetName()
+	shown.NewRangeId, shown.FirstRevision = earlier.Successor.RangeId, earlier.Floor
+	return &plan{earlier: earlier, shown: shown}, nil
+}
+
+// addLoss widens the revisions that may be lost by those of a recovery.
+func addLoss(shown *adminpb.RangeRecovery, r *placementpb.Recovery) {
+	switch {
+	case shown.KeptRevision == shown.LastRevision:
+		shown.KeptRevision, shown.LastRevision = r.Kept, r.Last
+	case r.Kept < r.Last:
+		shown.KeptRevision, shown.LastRevision = min(shown.KeptRevision, r.Kept), max(shown.LastRevision, r.Last)
+	}
 }
 
 // planFor returns a plan without its risks. The source has every change of the ranges up to kept.
@@ -167,8 +180,12 @@ func describeKeys(s rangepb.Span) string {
 // namedTransactions bounds those in a message.
 const namedTransactions = 10
 
+// describeTorn names all revisions at which a transaction may be torn. The sequencer knows only a few such transactions.
 func describeTorn(p *adminpb.RangeRecovery) string {
-	const torn = "a transaction that also wrote other keys keeps only that part"
+	if p.KeptRevision == p.LastRevision {
+		return "no transaction has written them"
+	}
+	torn := fmt.Sprintf("any transaction at revisions %d to %d that also wrote other keys may keep only that part", p.KeptRevision+1, p.LastRevision)
 	if len(p.Transactions) == 0 {
 		return torn
 	}
@@ -176,7 +193,7 @@ func describeTorn(p *adminpb.RangeRecovery) string {
 	for i, revision := range p.Transactions {
 		revisions[i] = strconv.FormatInt(revision, 10)
 	}
-	return fmt.Sprintf("%s, which is known to concern the revisions %s", torn, risk.Few(revisions, namedTransactions))
+	return fmt.Sprintf("%s, such as those at revisions %s", torn, risk.Few(revisions, namedTransactions))
 }
 
 // checkConsent refuses a plan with a risk that the request has not accepted, or that loses more than was shown.

@@ -117,6 +117,34 @@ func TestRisks(t *testing.T) {
 	}
 }
 
+func TestEveryLossNamesTheRevisionsOfTornTransactions(t *testing.T) {
+	for _, source := range []adminpb.RecoverySource{fromReplica, fromBackup, fromNothing} {
+		for _, known := range [][]int64{nil, {25}} {
+			found := risksOf(&adminpb.RangeRecovery{Source: source, KeptRevision: 10, LastRevision: 30, Transactions: known}, nil)
+			if !strings.Contains(found[0].Message, "any transaction at revisions 11 to 30") {
+				t.Errorf("%v: %s", source, found[0].Message)
+			}
+		}
+	}
+}
+
+func TestAnEarlierRecoveryIsReportedWithAllThatItAndLaterOnesHaveLost(t *testing.T) {
+	s := surveyOf(nil, nil, 1, 2, 3)
+	s.Recoveries = &placementpb.Recoveries{All: []*placementpb.Recovery{
+		{RangeIds: []uint64{5}, Successor: descriptor(6, "a", "z", 1), Kept: 2, Last: 2, Floor: 4},
+		{RangeIds: []uint64{6}, Successor: descriptor(7, "a", "z", 1), Kept: 5, Last: 18, Floor: 20},
+		{RangeIds: []uint64{7}, Successor: descriptor(8, "a", "m", 1), Kept: 21, Last: 23, Floor: 25},
+		{RangeIds: []uint64{8}, Successor: descriptor(1, "a", "m", 1), Kept: 28, Last: 28, Floor: 30},
+	}}
+	p, err := s.planNothing(5)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := p.shown; got.KeptRevision != 5 || got.LastRevision != 23 || string(got.End) != "z" || got.RangeIds[0] != 5 || got.NewRangeId != 1 {
+		t.Error(got)
+	}
+}
+
 func TestConsentCoversOnlyWhatWasShown(t *testing.T) {
 	planOf := func(source adminpb.RecoverySource, end string, kept, last int64) *adminpb.RangeRecovery {
 		return &adminpb.RangeRecovery{End: []byte(end), Source: source, KeptRevision: kept, LastRevision: last}
