@@ -4,6 +4,7 @@ package manual
 import (
 	"cmp"
 	"fmt"
+	"os"
 	"os/exec"
 	"path"
 	"regexp"
@@ -71,10 +72,13 @@ func TestGuides(t *testing.T) {
 	r.freeSpace()
 	r.share()
 	r.inspect()
+	r.importAndExport()
 	r.moveTenant()
 	r.changeMembers()
 	r.backUpAndRestore()
+	r.recoverRange()
 	r.recoverFromSurvivors()
+	r.recoverInPlace()
 	r.runStandby()
 	r.unread.ExpectNone(t)
 }
@@ -187,6 +191,13 @@ func (r *reader) inspect() {
 	r.run(r.take("upgrade", "upgrade finish"), "MAX VERSION")
 }
 
+func (r *reader) importAndExport() {
+	r.write("users.csv", "id,name,email\nann,Ann,ann@example.org\nbob,Bob,bob@example.org\n")
+	r.run(r.take("import", "users.csv"), "written: 2")
+	export, load, _ := strings.Cut(r.take("import", "hawser export"), "\n")
+	r.run(export+"\netcdctl del /users/bob\n"+load+"etcdctl get /users/bob", "Exported 2 keys.*written: 1, unchanged: 1.*bob@example.org")
+}
+
 // moveTenant takes both ways out of the production cluster, and lifts the fence in between.
 func (r *reader) moveTenant() {
 	for name, host := range map[string]string{"etcd": "10.0.3.1", "hawser other": "10.0.5.1"} {
@@ -267,6 +278,44 @@ func (r *reader) backUpAndRestore() {
 	}
 	r.startRebuilt()
 	r.await("hawser backup create s3://bucket/production --take-over", "Wrote full|up to date")
+}
+
+// recoverRange loses one of a range's two replicas, and lets that node return afterwards.
+func (r *reader) recoverRange() {
+	const list = "hawser range list --key /users/ann"
+	r.run("hawser rule set users --prefix /users/ --replicas 2 --allow-fewer-failures", "obey")
+	id, lost := r.run(list, `\n(\d+) `), r.run(list, ` (n\d),n\d `)
+	r.kill(lost)
+	r.await("hawser cluster status", "hawser range recover "+id)
+	r.await("hawser range recover --dry-run "+id, "Would replace range "+id+".*the replica on")
+	r.run(strings.Replace(r.take("recovery", "range recover"), "7", id, 1)+"etcdctl get /users/ann", "Replaced range.*ann@example.org")
+	r.start(lost)
+	r.await("hawser rule remove users", "")
+	r.awaitHealth()
+}
+
+// recoverInPlace recovers from directories that stay on their machines. The guide shows that in transcripts.
+func (r *reader) recoverInPlace() {
+	page, err := os.ReadFile("../../../docs/recovery.md")
+	check(r.t, err)
+	commands := runbook.Blocks{}
+	for _, block := range runbook.Fenced(string(page), "console") {
+		commands["recovery"] = append(commands["recovery"], strings.TrimSpace(strings.TrimPrefix(block, "$ ")))
+	}
+	serve, apply := commands.Take(r.t, "recovery", "recover serve"), commands.Take(r.t, "recovery", "recover apply")
+	survivors, flags, _ := strings.Cut(apply, "--data-dir")
+	flags = strings.NewReplacer("/var/lib/hawser/recovered", "recovered-n1", "...", "n1=https://10.0.0.1:2380,n2=https://10.0.0.2:2380,n3=https://10.0.0.3:2380").Replace(flags)
+
+	r.kill(founders...)
+	for _, name := range founders[:2] {
+		r.serve(name, strings.Replace(serve, "/etc/hawser/hawser.yaml", r.machineOf(name)+"/local.yaml", 1))
+	}
+	for _, name := range founders {
+		r.await(survivors+"--data-dir"+strings.ReplaceAll(forNode(flags, name), "/etc/hawser", r.machineOf(name)), "Created recovered-"+name)
+	}
+	r.kill(founders[:2]...)
+	r.run("for n in n1 n2 n3; do rm -r $n.hawser; mv recovered-$n $n.hawser; done", "")
+	r.startRebuilt()
 }
 
 func (r *reader) recoverFromSurvivors() {
