@@ -54,7 +54,7 @@ func (*clusterCopy) AddToReport(*Draft) {}
 // SourceDates returns all of them, so that a forced promotion also passes a restore of the source that it has not seen.
 func (c *clusterCopy) SourceDates(t *background.Task) (clock.Marks, error) { return c.source.Dates(t) }
 
-// loadSnapshot brings the keys and the users to those of a snapshot. It loads a Hawser in parts if either cluster lacks the scratch space for that.
+// loadSnapshot brings the keys and the users to those of a snapshot. It loads a Hawser or a tenant in parts if either cluster lacks the scratch space for that.
 func (c *clusterCopy) loadSnapshot(t *background.Task) error {
 	if err := c.HoldForLoad(t); err != nil {
 		return err
@@ -76,7 +76,7 @@ func (c *clusterCopy) loadSnapshot(t *background.Task) error {
 		return c.writeWithUsers(t, snapshot, func() error { return load.Load(t, c.ingests, snapshot, opts) })
 	})
 	// A writer that has begun may hold half of a revision, so only the next session can go on.
-	if !errors.Is(err, scratch.ErrNoSpace) || applying || !c.identity.Hawser || c.identity.Host != 0 {
+	if !errors.Is(err, scratch.ErrNoSpace) || applying || !c.identity.Hawser {
 		return err
 	}
 	c.Logger.Info("loading the source in parts, because its snapshot does not fit on one disk", zap.Error(err))

@@ -38,7 +38,7 @@ type Source interface {
 
 	// Snapshot returns the whole state. The caller closes it. scratch.ErrNoSpace may come from either cluster.
 	Snapshot(t *background.Task, opts load.Options) (*load.Snapshot, error)
-	// Stream is Snapshot for a load in parts, and needs no disk space. Only a whole Hawser cluster serves it.
+	// Stream is Snapshot for a load in parts, and needs no disk space. etcd does not serve it.
 	Stream(t *background.Task) (*load.Snapshot, error)
 	// AuthSnapshot returns the users and roles. It may cost as much as Snapshot.
 	AuthSnapshot(t *background.Task, opts load.Options) (load.SnapshotAuth, error)

@@ -24,7 +24,7 @@ import (
 // The ways that need no scratch space on a member, for root and for a tenant's user.
 const (
 	otherWays       = "'hawser snapshot save' builds the file where it stores it, and 'hawser backup create' needs no space on a member either"
-	otherTenantWays = "root's 'hawser backup create' includes the tenant, and needs no space on a member"
+	otherTenantWays = "'hawser backup create' needs no space on a member"
 )
 
 // saveAttempts bounds how often a save starts over because a node that sent data failed.

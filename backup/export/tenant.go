@@ -11,6 +11,7 @@ import (
 	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/backup/dangling"
 	"github.com/hawser-kv/hawser/backup/etcdfile"
+	"github.com/hawser-kv/hawser/internal/tenancy/importlayout"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -82,13 +83,13 @@ func (s *Saver) translate(ctx context.Context, source *backup.Source, of Tenant,
 	// root or from before the tenant. Only the newest version of a key counts, since the others may name any number of
 	// ended leases.
 	source.Each = func(visit func(*mvcc.Version) error) error {
-		asked, imported := map[int64]bool{0: true}, newImportedState(t)
+		asked, imported := map[int64]bool{0: true}, importlayout.New(t)
 		var lastKey []byte
 		err := stored(func(v *mvcc.Version) error {
 			lease, newest := v.Lease, !bytes.Equal(v.Key, lastKey)
 			dangles := newest && census.Dangles(v)
 			lastKey = append(lastKey[:0], v.Key...)
-			if imported.place(v); !of.Version(t, v) {
+			if imported.Place(v); !of.Version(t, v) {
 				return ctx.Err()
 			}
 			if dangles {
@@ -105,7 +106,7 @@ func (s *Saver) translate(ctx context.Context, source *backup.Source, of Tenant,
 			return visit(v)
 		})
 		var deletions []mvcc.Version
-		source.Compacted, deletions = imported.lastChange(source.Compacted)
+		source.Compacted, deletions = imported.LastChange(source.Compacted)
 		for i := 0; i < len(deletions) && err == nil; i++ {
 			err = visit(&deletions[i])
 		}

@@ -75,12 +75,9 @@ func ownCopy(ctx context.Context) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, followwire.FollowerHeader, "1")
 }
 
-// stream receives the versions above a revision, or all of them if after is 0. It calls begin
+// stream receives the versions above a revision, or all of them in key order if after is 0. It calls begin
 // before the first one.
 func (c Cluster) stream(ctx context.Context, after int64, begin func(*adminpb.BackupHeader) error, visit func(*mvcc.Version) error) error {
-	if c.OfTenant && after == 0 {
-		return c.streamSnapshot(ctx, begin, visit)
-	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	patience := max(c.Timeout, minSilence)

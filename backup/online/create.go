@@ -298,7 +298,7 @@ func (j *job) addFull(ctx context.Context, s Succession, reason Reason) error {
 	defer fetching.Wait()
 	defer stop()
 	j.cluster.hold(ctx, 0)
-	err = j.cluster.stream(ctx, 0, func(h *adminpb.BackupHeader) (err error) {
+	err = j.cluster.streamAll(ctx, func(h *adminpb.BackupHeader) (err error) {
 		if censusErr != nil {
 			return censusErr
 		}

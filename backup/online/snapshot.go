@@ -5,16 +5,21 @@ import (
 	"context"
 	"crypto/sha256"
 	"errors"
+	"fmt"
 	"io"
+	"math"
+	"os"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/backup/etcdfile"
+	"github.com/hawser-kv/hawser/internal/capacity/shortage"
 	"github.com/hawser-kv/hawser/internal/scratch"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/auth"
@@ -24,17 +29,48 @@ import (
 // snapshotSilence is how long a server may send nothing of a snapshot. It builds the whole file first, one at a time.
 const snapshotSilence = 30 * time.Minute
 
-// streamSnapshot is stream for a tenant's full backup, which is made from its snapshot.
-func (c Cluster) streamSnapshot(ctx context.Context, begin func(*adminpb.BackupHeader) error, visit func(*mvcc.Version) error) error {
-	file, err := scratch.Temporary(".").Create()
-	if err != nil {
-		return err
+// streamAll receives all versions, in any order. Those of a tenant come from its snapshot, which may be read at any
+// rate, unless either side lacks the space for that.
+func (c Cluster) streamAll(ctx context.Context, begin func(*adminpb.BackupHeader) error, visit func(*mvcc.Version) error) error {
+	if !c.OfTenant {
+		return c.stream(ctx, 0, begin, visit)
 	}
-	defer file.Close()
-	size, err := c.DownloadSnapshot(ctx, file)
-	if err != nil {
-		return err
+	file, size, refusal := c.storeSnapshot(ctx, scratch.Temporary("."))
+	if refusal == nil {
+		defer file.Close() // Only scratch space is at stake.
+		return c.readSnapshot(ctx, file, size, begin, visit)
 	}
+	if !lacksSpace(refusal) {
+		return refusal
+	}
+	err := c.stream(ctx, 0, begin, visit)
+	if status.Code(err) == codes.FailedPrecondition { // The server streams no tenant.
+		return refusal
+	}
+	return err
+}
+
+// lacksSpace reports whether a snapshot has failed for a lack of disk space, at the server or here.
+func lacksSpace(err error) bool {
+	atServer := status.Code(err) == codes.ResourceExhausted && rpctypes.Error(err) != rpctypes.ErrTooManyRequests
+	return atServer || errors.Is(err, scratch.ErrNoSpace) || shortage.LacksSpace(err)
+}
+
+// storeSnapshot downloads a snapshot into a scratch file. It writes nothing if the space is too small.
+func (c Cluster) storeSnapshot(ctx context.Context, space scratch.Space) (_ *os.File, size int64, _ error) {
+	file, err := space.Create()
+	if err != nil {
+		return nil, 0, fmt.Errorf("%w: %w", scratch.ErrNoSpace, err)
+	}
+	if size, err = c.download(ctx, file, space.Require); err != nil {
+		_ = file.Close() // Only scratch space is at stake.
+		return nil, 0, err
+	}
+	return file, size, nil
+}
+
+// readSnapshot is streamAll for a tenant's stored snapshot.
+func (c Cluster) readSnapshot(ctx context.Context, file io.ReaderAt, size int64, begin func(*adminpb.BackupHeader) error, visit func(*mvcc.Version) error) error {
 	reader, err := etcdfile.ReadOptions{}.NewReader(file, size)
 	if err != nil {
 		return err
@@ -51,6 +87,11 @@ func (c Cluster) streamSnapshot(ctx context.Context, begin func(*adminpb.BackupH
 
 // DownloadSnapshot writes a snapshot with its checksum, and returns its size.
 func (c Cluster) DownloadSnapshot(ctx context.Context, to io.Writer) (size int64, _ error) {
+	return c.download(ctx, to, func(int64) error { return nil })
+}
+
+// download is DownloadSnapshot, and first passes the announced size to admit.
+func (c Cluster) download(ctx context.Context, to io.Writer, admit func(size int64) error) (size int64, _ error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	watchdog := time.AfterFunc(snapshotSilence, func() {
@@ -62,7 +103,11 @@ func (c Cluster) DownloadSnapshot(ctx context.Context, to io.Writer) (size int64
 		var part *pb.SnapshotResponse
 		if part, err = stream.Recv(); errors.Is(err, io.EOF) {
 			return size, nil
-		} else if err == nil {
+		}
+		if err == nil && size == 0 {
+			err = admit(int64(len(part.Blob)) + int64(min(part.RemainingBytes, math.MaxInt64/4)))
+		}
+		if err == nil {
 			watchdog.Reset(snapshotSilence)
 			size += int64(len(part.Blob))
 			_, err = to.Write(part.Blob)

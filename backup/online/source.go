@@ -12,7 +12,7 @@ import (
 )
 
 // Open returns the cluster's current state, whose versions arrive as they are read. No server needs disk space for that.
-// The caller must be root, and closes the source.
+// The caller closes the source. If it is a tenant's user, a lease that is not the tenant's has no TTL in it.
 func (c Cluster) Open(ctx context.Context) (_ *backup.Source, clusterID uint64, _ error) {
 	// A cluster that has nothing to back up rejects the census too, and says why only in its answer to the stream.
 	census, censusErr := c.takeCensus(ctx)

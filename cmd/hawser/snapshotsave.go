@@ -38,7 +38,7 @@ func snapshotSaveCommand(a *app) *cobra.Command {
 			return err
 		}
 		defer e.writingFiles()()
-		err = saveSnapshot(cmd.Context(), online.Cluster{Conn: srv.conn, Timeout: srv.timeout}, accepted, args[0])
+		err = saveSnapshot(cmd.Context(), online.Cluster{Conn: srv.conn, Timeout: srv.timeout, OfTenant: srv.ofTenant}, accepted, args[0])
 		if err == nil {
 			e.out.line("Snapshot saved at %s", config.PlainText(args[0]))
 		}
@@ -62,9 +62,10 @@ func saveSnapshot(ctx context.Context, cluster online.Cluster, accepted risk.Con
 }
 
 // writeSnapshot has the server build the snapshot or, if that lacks the space, builds it beside the file.
+// A tenant's user cannot do that, because only the server knows the TTLs of the leases that root has given its keys.
 func writeSnapshot(ctx context.Context, cluster online.Cluster, accepted risk.Consent, file *os.File) error {
 	_, refusal := cluster.DownloadSnapshot(export.WithConsent(ctx, accepted), file)
-	if status.Code(refusal) != codes.ResourceExhausted {
+	if status.Code(refusal) != codes.ResourceExhausted || cluster.OfTenant {
 		return refusal
 	}
 	if _, err := file.Seek(0, io.SeekStart); err != nil {
@@ -74,9 +75,6 @@ func writeSnapshot(ctx context.Context, cluster online.Cluster, accepted risk.Co
 		return err
 	}
 	source, _, err := cluster.Open(ctx)
-	if status.Code(err) == codes.FailedPrecondition { // A tenant's user has no other way.
-		return refusal
-	}
 	if err != nil {
 		return err
 	}

@@ -2,6 +2,8 @@ package main
 
 import (
 	"bytes"
+	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -69,8 +71,17 @@ func TestASnapshotAndABackupNeedNoSpaceOnAMember(t *testing.T) {
 		t.Error("the command has built another file than the server")
 	}
 	r.expect(0, "", "backup", "create", filepath.Join(dir, "backups"))
-	if code, _, stderr := tenant.exec("snapshot", "save", filepath.Join(dir, "tenant.db")); code == 0 || !strings.Contains(stderr, "root's 'hawser backup create'") {
+	if code, _, stderr := tenant.exec("snapshot", "save", filepath.Join(dir, "tenant.db")); code == 0 || !strings.Contains(stderr, "'hawser backup create' needs no space") {
 		t.Errorf("a tenant's user gets code %d and %q", code, stderr)
+	}
+	own := filepath.Join(t.TempDir(), "own")
+	tenant.expect(0, "Wrote full", "backup", "create", own)
+	r.check(tenant.client.Put(ctx, "d", "v"))
+	tenant.expect(0, "Wrote incremental", "backup", "create", own)
+	var got strings.Builder
+	code := (&app{stdout: &got, stderr: io.Discard}).run([]string{"export", "--backups", own})
+	if want := fmt.Sprintf(strings.Repeat(`{"key":%q,"value":"v"}`+"\n", 4), "a", "b", "c", "d"); code != 0 || got.String() != want {
+		t.Errorf("an export of the tenant's backup has code %d and %q", code, got.String())
 	}
 	if entries, err := os.ReadDir(dir); err != nil || len(entries) != 2 {
 		t.Errorf("the directory has %v: %v", entries, err)

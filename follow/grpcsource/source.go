@@ -280,14 +280,18 @@ func (s *source) Snapshot(t *background.Task, opts load.Options) (*load.Snapshot
 	return snapshot, nil
 }
 
-// Stream reads what a full backup would.
+// Stream reads what a full backup of the cluster or the tenant would.
 func (s *source) Stream(t *background.Task) (*load.Snapshot, error) {
 	state, clusterID, err := online.Cluster{Conn: s.conn, Timeout: bulkTimeout}.Open(asFollower(t.Context()))
 	if err != nil {
 		return nil, s.explain(err)
 	}
-	if err := s.checkHeader(&pb.ResponseHeader{ClusterId: clusterID}); err != nil {
-		return nil, errors.Join(err, state.Close())
+	users := load.SnapshotAuth{Revision: tenantAuth.Revision, At: state.Revision}
+	if !s.isTenant() { // Every call to a tenant names its cluster ID.
+		users = usersAt(state.Auth.Snapshot(), state.Revision)
+		if err := s.checkHeader(&pb.ResponseHeader{ClusterId: clusterID}); err != nil {
+			return nil, errors.Join(err, state.Close())
+		}
 	}
 	each := state.Each
 	state.Each = func(visit func(*mvcc.Version) error) error {
@@ -298,7 +302,7 @@ func (s *source) Stream(t *background.Task) (*load.Snapshot, error) {
 		})
 		return cmp.Or(own, s.explain(err))
 	}
-	return load.Streamed(state, usersAt(state.Auth.Snapshot(), state.Revision)), nil
+	return load.Streamed(state, users), nil
 }
 
 // unlessIdle cancels a stream whose first or next message does not come in time. Keep-alives notice only

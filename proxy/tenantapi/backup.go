@@ -5,8 +5,6 @@ import (
 	"context"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
@@ -19,11 +17,12 @@ import (
 	"github.com/hawser-kv/hawser/proxy/router"
 )
 
-// tenantBackups serves increments to the users of tenants. Each sees a cluster of its own, without users.
+// tenantBackups serves backups to the users of tenants. Each sees a cluster of its own, without users.
 type tenantBackups struct {
 	*proxy.Config
 	cluster backupsource.Cluster
-	turns   turns
+	// turns are those of increments, which go on beside a full backup.
+	turns, fullTurns turns
 }
 
 // Backups returns admin.Config.Backups: root gets the cluster's backups, and a tenant's user those of that tenant.
@@ -64,11 +63,6 @@ func (b tenantBackup) checkAt(revision int64) error {
 		return guard.ErrGrantAhead
 	}
 	return nil
-}
-
-// Pin fails, because a slow client would hold a pin in the engine, which all tenants share.
-func (tenantBackup) Pin(context.Context) (router.Point, tenancy.RetainedFloors, mvcc.PinnedVersions, error) {
-	return router.Point{}, nil, nil, status.Error(codes.FailedPrecondition, "hawser: a tenant's full backup is made from its snapshot; use a newer `hawser backup create`")
 }
 
 // Changes reads no history that the tenant has compacted.

@@ -52,7 +52,7 @@ var moveMutants = []mutant{
 	{
 		name: "snapshot-drops-cutover", rule: "R18",
 		change: "A tenant's snapshot is compacted at its created revision.",
-		edits:  []edit{{"backup/export/imported.go", "compacted == floor || s.later", "true"}},
+		edits:  []edit{{"internal/tenancy/importlayout/layout.go", "compacted == floor || s.later", "true"}},
 		test:   &unitTest{"./tests/e2e/follow", "TestFollowerKeepsAsMuchOfACutoverAsItsTenant"},
 	},
 	{

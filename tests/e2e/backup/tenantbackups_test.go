@@ -3,14 +3,18 @@ package backup
 import (
 	"errors"
 	"os/exec"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"filippo.io/age"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/hawser-kv/hawser/backup/archive"
+	"github.com/hawser-kv/hawser/backup/online"
+	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/tests/compat"
 )
@@ -73,6 +77,29 @@ func TestTenantTakesItsOwnBackups(t *testing.T) {
 	stream := must(adminpb.NewAdminClient(w.b.ActiveConnection()).Backup(ctx, &adminpb.BackupRequest{AfterRevision: 1}))(t)
 	if got, err := stream.Recv(); !errors.Is(err, rpctypes.ErrGRPCCompacted) {
 		t.Errorf("the changes since revision 1: %v, %v", got, err)
+	}
+}
+
+func TestTenantsStreamHasNoNeighbourAndNoEarlierHistory(t *testing.T) {
+	t.Parallel()
+	ctx, w := t.Context(), startWithTenants(t)
+	for _, kv := range [][2]string{{"/c/kept", "secret"}, {"/c/gone", "secret"}, {"/c/kept", "first"}, {"/c/", "secret"}, {"/c0", "secret"}} {
+		must(w.root.Put(ctx, kv[0], kv[1]))(t)
+	}
+	must(w.root.Delete(ctx, "/c/gone"))(t)
+	c := w.add("c")
+	must(w.b.Put(ctx, "neighbour", "secret"))(t)
+	must(c.Put(ctx, "kept", "second"))(t)
+	source, _, err := online.Cluster{Conn: c.ActiveConnection(), Timeout: time.Minute}.Open(ctx)
+	check(t, err)
+	defer source.Close()
+	var got []string
+	check(t, source.Each(func(v *mvcc.Version) error {
+		got = append(got, string(v.Key)+"="+string(v.Value))
+		return nil
+	}))
+	if want := []string{"kept=second", "kept=first"}; !slices.Equal(got, want) || len(source.Auth.Snapshot().Users) > 0 {
+		t.Errorf("the stream has %q and the users %v, want %q", got, source.Auth.Snapshot().Users, want)
 	}
 }
 

@@ -1,4 +1,5 @@
-package export
+// Package importlayout lays out what a tenant has imported in a copy of that tenant, as the source had it (R18).
+package importlayout
 
 import (
 	"bytes"
@@ -9,8 +10,8 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
-// importedState lays out what a tenant has imported in its snapshot, as the source had it (R18).
-type importedState struct {
+// Layout follows one pass over the stored versions of a tenant.
+type Layout struct {
 	tenant *placementpb.Tenant
 	// deleted has the position of each key of the source's last change, until a put of it is found.
 	deleted map[string]int
@@ -20,9 +21,10 @@ type importedState struct {
 	later bool
 }
 
-func newImportedState(t *placementpb.Tenant) *importedState {
+// New begins a pass.
+func New(t *placementpb.Tenant) *Layout {
 	keys := t.GetCutover().GetKeys()
-	s := &importedState{tenant: t, deleted: map[string]int{}, next: len(keys)}
+	s := &Layout{tenant: t, deleted: map[string]int{}, next: len(keys)}
 	for position, key := range keys {
 		s.deleted[string(key)] = position
 	}
@@ -32,9 +34,9 @@ func newImportedState(t *placementpb.Tenant) *importedState {
 // subAt returns the sub-revision of a position. A follower's load may need a free place before each.
 func subAt(position int) uint32 { return uint32(2*position + 1) }
 
-// place takes each stored version before its translation. It gives an imported one a sub-revision that is free in
+// Place takes each stored version before its translation. It gives an imported one a sub-revision that is free in
 // any revision of the source.
-func (s *importedState) place(v *mvcc.Version) {
+func (s *Layout) Place(v *mvcc.Version) {
 	if !s.tenant.SourceRevisions || v.Revision > s.tenant.Created || v.Tombstone {
 		return
 	}
@@ -49,9 +51,9 @@ func (s *importedState) place(v *mvcc.Version) {
 	s.later = s.later || v.SourceRevision == 0
 }
 
-// lastChange follows the last place. It returns the revision at which the snapshot is compacted, and the deletions
+// LastChange follows the last Place. It returns the revision at which the copy is compacted, and the deletions
 // that a watcher from there gets.
-func (s *importedState) lastChange(floor int64) (compacted int64, deletions []mvcc.Version) {
+func (s *Layout) LastChange(floor int64) (compacted int64, deletions []mvcc.Version) {
 	compacted = tenancy.CutoverOldest(s.tenant, floor)
 	if compacted == floor || s.later {
 		return floor, nil
