@@ -131,7 +131,7 @@ func (s *tightStore) wantRestored() {
 	if strings.Contains(plan.String(), "target_node_id") {
 		s.t.Errorf("a rebalance would move data: %v", plan)
 	}
-	s.wantEven(status, equalVolumes)
+	s.wantShares(status, equalVolumes) // Volumes this full keep more ranges than members, for the sake of their snapshots.
 	ranges, err := s.Admin().ListRanges(s.ctx, &adminpb.ListRangesRequest{})
 	s.check(err)
 	for _, r := range ranges.Ranges {
