@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"slices"
 	"sort"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -82,19 +83,31 @@ func (e *Engine) mergeTables(ctx context.Context) error {
 // piece is what a merge works on at a time, from start to before end.
 type piece struct{ start, end []byte }
 
-// pieces returns what to merge: all keys, cut where tables of the lowest level
-// begin, without the pieces in which no table has a deletion.
-func pieces(levels [][]pebble.SSTableInfo, pieceSize uint64, compare pebble.Compare) (out []piece) {
+// pieceBounds cuts all keys into pieces of about a size, between the tables of the lowest level. A table counts with the
+// values that it refers to, because an LSM compaction that meets inline values copies those too.
+func pieceBounds(levels [][]pebble.SSTableInfo, pieceSize uint64, compare pebble.Compare) [][]byte {
+	tables, lowest := slices.Concat(levels...), levels[len(levels)-1]
+	slices.SortFunc(tables, func(a, b pebble.SSTableInfo) int { return compare(a.Smallest.UserKey, b.Smallest.UserKey) })
 	bounds := [][]byte{{0}}
 	var size uint64
-	for _, t := range levels[len(levels)-1] {
-		if size >= pieceSize {
-			bounds = append(bounds, t.Smallest.UserKey)
+	for _, t := range tables {
+		start := t.Smallest.UserKey
+		for len(lowest) > 0 && compare(lowest[0].Largest.UserKey, start) < 0 {
+			lowest = lowest[1:]
+		}
+		cutsATable := len(lowest) > 0 && compare(lowest[0].Smallest.UserKey, start) < 0
+		if size >= pieceSize && !cutsATable && !bytes.Equal(start, bounds[len(bounds)-1]) {
+			bounds = append(bounds, start)
 			size = 0
 		}
-		size += t.Size
+		size += max(t.Size, t.Properties.RawValueSize)
 	}
-	bounds = append(bounds, []byte{0xff})
+	return append(bounds, []byte{0xff})
+}
+
+// pieces returns what to merge: the pieces of pieceBounds in which some table has a deletion.
+func pieces(levels [][]pebble.SSTableInfo, pieceSize uint64, compare pebble.Compare) (out []piece) {
+	bounds := pieceBounds(levels, pieceSize, compare)
 	pieceOf := func(key []byte) int {
 		return sort.Search(len(bounds)-2, func(i int) bool { return compare(bounds[i+1], key) > 0 })
 	}

@@ -36,6 +36,23 @@ func TestMergeLeavesOutWhatHasNoDeletions(t *testing.T) {
 	}
 }
 
+func TestPiecesCountSeparatedValuesOnEveryLevel(t *testing.T) {
+	table := func(from, to string) (s pebble.SSTableInfo) {
+		s.Smallest.UserKey, s.Largest.UserKey = []byte(from), []byte(to)
+		s.Size = 10
+		s.Properties = &sstable.Properties{CommonProperties: sstable.CommonProperties{NumDeletions: 1, RawValueSize: pieceBytes}}
+		return s
+	}
+	levels := [][]pebble.SSTableInfo{
+		{table("e", "f"), table("m", "n"), table("x", "y")},
+		{table("a", "c"), table("d", "g")},
+	}
+	got := fmt.Sprintf("%q", pieces(levels, pieceBytes, bytes.Compare))
+	if want := `[{"\x00" "d"} {"d" "m"} {"m" "x"} {"x" "\xff"}]`; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
+
 func TestPlanningAMergeTakesFewComparisonsPerTable(t *testing.T) {
 	const tables = 4096
 	level := make([]pebble.SSTableInfo, tables)
@@ -51,7 +68,7 @@ func TestPlanningAMergeTakesFewComparisonsPerTable(t *testing.T) {
 		return bytes.Compare(a, b)
 	})
 	t.Logf("%d pieces after %d comparisons", len(got), comparisons)
-	if len(got) != tables/2 || comparisons > 16*tables {
-		t.Errorf("want %d pieces after at most %d", tables/2, 16*tables)
+	if len(got) != tables/2 || comparisons > 20*tables {
+		t.Errorf("want %d pieces after at most %d", tables/2, 20*tables)
 	}
 }
