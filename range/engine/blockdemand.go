@@ -8,17 +8,19 @@ const (
 	// minStreak is how many surveys in a row must find that much. A burst is usually a list or an LSM
 	// compaction of cold data, which no cache would have held.
 	minStreak = 5
+	// minPointMissesPerSecond cost a few percent of a core, to copy their blocks from the page cache and decompress them.
+	minPointMissesPerSecond = 2000
 	// maxMissBytes is the size of a data block, and so about the most that a miss reads.
 	maxMissBytes = 16 << 10
 	// growthPerDiskByte allows for compression: blocks are cached uncompressed.
 	growthPerDiskByte = 2
-	// Without disk reads, the growth is given back at one part in decayParts a survey, which halves
+	// Without costly misses, the growth is given back at one part in decayParts a survey, which halves
 	// it in about three minutes.
 	decayParts = 256
 )
 
-// blockDemand is how far the block cache has grown beyond its floor. A miss that the operating
-// system's page cache serves costs only microseconds, so it earns no memory.
+// blockDemand is how far the block cache has grown beyond its floor. It grows where that saves reads from the
+// disk, or the CPU of reads of single keys. A scan that the page cache serves earns no memory.
 type blockDemand struct {
 	bytes int64
 	last  cacheReading
@@ -31,26 +33,34 @@ type cacheReading struct {
 	at time.Time
 	// misses and diskBytes count from the start. diskBytes is what the whole process has read past the page cache.
 	misses, diskBytes int64
+	// pointReads counts the SSTables that reads of single keys have searched.
+	pointReads int64
 	// full says that more space would be used.
 	full bool
 }
 
-// observe grows the demand, up to limit, while the misses of a full cache keep reaching the disk, by
-// what they have read since the last survey. Otherwise the demand decays.
+// observe grows the demand of a full cache, up to limit, by what its costly misses have read since the last survey.
+// Without such misses, the demand decays.
 func (d *blockDemand) observe(now cacheReading, limit int64) {
 	before := d.last
 	d.last = now
 	if before.at.IsZero() {
 		return
 	}
-	read := min(now.diskBytes-before.diskBytes, (now.misses-before.misses)*maxMissBytes)
-	if float64(read) < minDiskBytesPerSecond*now.at.Sub(before.at).Seconds() {
+	seconds, misses := now.at.Sub(before.at).Seconds(), now.misses-before.misses
+	var growth int64
+	if read := min(now.diskBytes-before.diskBytes, misses*maxMissBytes); float64(read) < minDiskBytesPerSecond*seconds {
 		d.streak = 0
-		d.bytes -= (d.bytes + decayParts - 1) / decayParts
-		return
+	} else if d.streak++; d.streak >= minStreak {
+		growth = growthPerDiskByte * read
 	}
-	d.streak++
-	if d.streak >= minStreak && now.full {
-		d.bytes = min(d.bytes+growthPerDiskByte*read, limit)
+	if pointMisses := min(misses, now.pointReads-before.pointReads); float64(pointMisses) >= minPointMissesPerSecond*seconds {
+		growth = max(growth, pointMisses*maxMissBytes)
+	}
+	switch {
+	case growth == 0 && d.streak == 0:
+		d.bytes -= (d.bytes + decayParts - 1) / decayParts
+	case now.full:
+		d.bytes = min(d.bytes+growth, limit)
 	}
 }

@@ -9,16 +9,20 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-func TestDemandGrowsOnlyWhileMissesKeepReachingTheDisk(t *testing.T) {
+func TestDemandGrowsOnlyForCostlyMisses(t *testing.T) {
 	const enough, manyMisses, limit = minDiskBytesPerSecond, 10_000, 100 * mib
 	for name, c := range map[string]struct {
-		diskBytes, misses int64
+		diskBytes, misses, pointReads int64
 		// Every pauseEvery-th second has no disk reads.
 		pauseEvery int
 		full       bool
 		want       int64
 	}{
-		"served by the page cache": {diskBytes: 0, misses: manyMisses, full: true},
+		"many gets":                {misses: manyMisses, pointReads: manyMisses, full: true, want: limit},
+		"few gets beside a scan":   {misses: manyMisses, pointReads: minPointMissesPerSecond - 1, full: true},
+		"gets that hit":            {misses: minPointMissesPerSecond - 1, pointReads: manyMisses, full: true},
+		"gets with free space":     {misses: manyMisses, pointReads: manyMisses},
+		"a scan of the page cache": {diskBytes: 0, misses: manyMisses, full: true},
 		"just below the threshold": {diskBytes: enough - 1, misses: manyMisses, full: true},
 		"at the threshold":         {diskBytes: enough, misses: manyMisses, full: true, want: (20 - minStreak + 1) * growthPerDiskByte * enough},
 		"far above it":             {diskBytes: 50 * enough, misses: manyMisses, full: true, want: limit},
@@ -32,6 +36,7 @@ func TestDemandGrowsOnlyWhileMissesKeepReachingTheDisk(t *testing.T) {
 		for second := 1; second <= 20; second++ {
 			r.at = r.at.Add(time.Second)
 			r.misses += c.misses
+			r.pointReads += c.pointReads
 			if c.pauseEvery == 0 || second%c.pauseEvery != 0 {
 				r.diskBytes += c.diskBytes
 			}

@@ -128,7 +128,8 @@ func (t *tender) flushEarly(now time.Time) (bulkEnded bool) {
 func (t *tender) readCache(now time.Time, m *pebble.Metrics) cacheReading {
 	r := cacheReading{
 		at: now, misses: m.BlockCache.Misses, diskBytes: m.BlockCache.Misses * maxMissBytes,
-		full: m.BlockCache.Size >= t.blockSpace/4*3,
+		pointReads: m.Filter.Misses, // The filter has not spared them the search.
+		full:       m.BlockCache.Size >= t.blockSpace/4*3,
 	}
 	if bytes, known := t.e.cfg.DiskReadBytes(); known {
 		r.diskBytes = bytes
