@@ -55,6 +55,12 @@ func planKubernetes(s harness.Sizes) time.Duration {
 func planIsolation(s harness.Sizes) time.Duration { return times(s, 2, 3*second+s.Settle+s.Time) }
 func planMetaGroup(s harness.Sizes) time.Duration { return 15*second + times(s, 4, s.Time) }
 
+func planWork(s harness.Sizes) time.Duration {
+	return times(s, 2, 30*second+time.Duration(s.Keys)*50*time.Microsecond+2*s.Time)
+}
+
+var quickWork = harness.Sizes{Rounds: 1, Keys: 2000, Settle: second / 5, Time: second / 2}
+
 var quickIsolation = harness.Sizes{Rounds: 1, Keys: 40, MB: 3, Settle: second / 5, Time: second, Period: second / 2}
 
 // sections run in this order.
@@ -176,6 +182,22 @@ var sections = []section{
 
 // unpublished sections have no table. They run only by name, and with -out.
 var unpublished = []section{
+	{
+		name: "work-small-values", run: large.Work(1, 100), plan: planWork, ownCommand: onlyByName, quick: quickWork,
+		full: harness.Sizes{Rounds: 3, Keys: 1_500_000, Settle: second, Time: 4 * second},
+	},
+	{
+		name: "work-large-values", run: large.Work(1, 4096), plan: planWork, ownCommand: onlyByName, quick: quickWork,
+		full: harness.Sizes{Rounds: 3, Keys: 150_000, Settle: second, Time: 4 * second},
+	},
+	{
+		name: "work-three-members", run: large.Work(3, 100), plan: planWork, ownCommand: onlyByName, quick: quickWork,
+		full: harness.Sizes{Rounds: 3, Keys: 500_000, Settle: second, Time: 4 * second},
+	},
+	{
+		name: "work-twenty-million", run: large.Work(1, 100), plan: planWork, ownCommand: onlyByName, quick: quickWork,
+		full: harness.Sizes{Rounds: 1, Keys: 20_000_000, Settle: 3 * second, Time: 10 * second},
+	},
 	{
 		name: "watches-proxied", run: watches.ThroughProxies, ownCommand: onlyByName,
 		full:  harness.Sizes{Rounds: 3, Keys: 10_000, Time: second / 2, Skip: []string{"One replays"}},

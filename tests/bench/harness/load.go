@@ -176,3 +176,13 @@ func (c *Cluster) Measure(load func() (Measured, error)) (Measured, error) {
 	}
 	return sums[0], nil
 }
+
+// AwaitIdle waits for a period in which the cluster uses less than 5% of a core for each member.
+func (c *Cluster) AwaitIdle(ctx context.Context, period time.Duration) error {
+	for {
+		m, err := c.Measure(func() (Measured, error) { return Measured{}, Pause(ctx, period) })
+		if err != nil || m.CPU < time.Duration(len(c.Members))*period/20 {
+			return err
+		}
+	}
+}

@@ -5,13 +5,19 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"io"
 	mathrand "math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/mem"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/proto/fields"
 )
 
 // Key spreads keys over Namespaces prefixes, which all lie between FirstKey and EndKey.
@@ -87,6 +93,46 @@ func Get(ctx context.Context, conn *grpc.ClientConn, key []byte) (int64, error) 
 		return 0, fmt.Errorf("%s is missing", key)
 	}
 	return resp.Kvs[0].ModRevision, nil
+}
+
+// StreamKeys reads an interval with RangeStream, and checks its number of keys. It decodes none, to leave the CPU to the server.
+func StreamKeys(ctx context.Context, conn *grpc.ClientConn, first, end string, keys int) error {
+	counter := new(keyCounter)
+	stream, err := pb.NewKVClient(conn).RangeStream(ctx, &pb.RangeRequest{Key: []byte(first), RangeEnd: []byte(end)}, grpc.ForceCodecV2(counter))
+	for err == nil {
+		_, err = stream.Recv()
+	}
+	if !errors.Is(err, io.EOF) || counter.keys != keys {
+		return fmt.Errorf("the stream has %d of %d keys: %w", counter.keys, keys, err)
+	}
+	return nil
+}
+
+// keyCounter is a codec that only counts the keys of a RangeStream.
+type keyCounter struct {
+	keys  int
+	chunk []byte
+}
+
+func (*keyCounter) Name() string { return "proto" }
+
+func (*keyCounter) Marshal(request any) (mem.BufferSlice, error) {
+	encoded, err := proto.Marshal(request.(proto.Message))
+	return mem.BufferSlice{mem.SliceBuffer(encoded)}, err
+}
+
+func (c *keyCounter) Unmarshal(data mem.BufferSlice, _ any) error {
+	const kvs = 2<<3 | fields.BytesField
+	c.chunk = slices.Grow(c.chunk[:0], data.Len())[:data.Len()]
+	data.CopyTo(c.chunk)
+	chunk := c.chunk
+	_, _, response := fields.NextField(&chunk)
+	for len(response) > 0 {
+		if tag, _, _ := fields.NextField(&response); tag == kvs {
+			c.keys++
+		}
+	}
+	return nil
 }
 
 // Revision returns the current revision.

@@ -22,14 +22,14 @@ import (
 const (
 	dataPrefix    = "/data/"
 	directoryKeys = 100
-	valueBytes    = 100
+	smallBytes    = 100
 	loadClients   = 16
 	// The rate of the load is measured in loadParts parts.
 	loadParts = 10
 )
 
 func keyOf(n int) []byte   { return appendKey(make([]byte, 0, 32), n) }
-func valueOf(n int) []byte { return appendValue(make([]byte, 0, valueBytes), n) }
+func valueOf(n int) []byte { return appendValue(make([]byte, 0, smallBytes), n, smallBytes) }
 
 // appendKey appends key n. Its directory is a bijective hash of n / directoryKeys.
 func appendKey(key []byte, n int) []byte {
@@ -43,12 +43,12 @@ func appendKey(key []byte, n int) []byte {
 	return append(key, '/', '0'+byte(n/10%10), '0'+byte(n%10))
 }
 
-// appendValue appends the value of key n: that number, 40 random bytes, and zeros.
-func appendValue(value []byte, n int) []byte {
-	end := len(value) + valueBytes
+// appendValue appends the value of key n: that number, random bytes for two fifths of the size, and zeros.
+func appendValue(value []byte, n, size int) []byte {
+	end := len(value) + size
 	value = binary.BigEndian.AppendUint64(value, uint64(n))
 	random := rand.NewPCG(uint64(n), 0)
-	for range 5 {
+	for range size * 2 / 5 / 8 {
 		value = binary.BigEndian.AppendUint64(value, random.Uint64())
 	}
 	return append(value, make([]byte, end-len(value))...)
@@ -56,7 +56,7 @@ func appendValue(value []byte, n int) []byte {
 
 // isLoaded reports whether a pair is one of a load of so many keys.
 func isLoaded(kv *mvccpb.KeyValue, keys int) bool {
-	if len(kv.Value) != valueBytes {
+	if len(kv.Value) != smallBytes {
 		return false
 	}
 	n := binary.BigEndian.Uint64(kv.Value)
@@ -69,7 +69,7 @@ func (s *store) load(ctx context.Context) error {
 	var rates []float64
 	for part := range loadParts {
 		began := time.Now()
-		if err := s.loadKeys(ctx, part*partKeys, partKeys); err != nil {
+		if err := loadKeys(ctx, s.cluster.Pool, part*partKeys, partKeys, smallBytes); err != nil {
 			return err
 		}
 		rates = append(rates, float64(partKeys)/time.Since(began).Seconds())
@@ -98,7 +98,8 @@ func (loadCodec) Unmarshal(b []byte, v any) error {
 	return proto.Unmarshal(b, v.(proto.Message))
 }
 
-func (s *store) loadKeys(ctx context.Context, from, keys int) error {
+// loadKeys puts some consecutive keys, with a transaction for each directory.
+func loadKeys(ctx context.Context, conns harness.Pool, from, keys, valueBytes int) error {
 	var reused [loadClients][directoryKeys]*pb.RequestOp
 	return harness.Each(ctx, loadClients, keys/directoryKeys, func(ctx context.Context, client, directory int) error {
 		puts := reused[client][:]
@@ -109,9 +110,9 @@ func (s *store) loadKeys(ctx context.Context, from, keys int) error {
 			n := from + directory*directoryKeys + i
 			put := puts[i].GetRequestPut()
 			put.Key = appendKey(put.Key[:0], n)
-			put.Value = appendValue(put.Value[:0], n)
+			put.Value = appendValue(put.Value[:0], n, valueBytes)
 		}
-		_, err := harness.Commit(ctx, s.cluster.Conns[0], &pb.TxnRequest{Success: puts}, grpc.ForceCodec(loadCodec{}))
+		_, err := harness.Commit(ctx, conns.Conn(client), &pb.TxnRequest{Success: puts}, grpc.ForceCodec(loadCodec{}))
 		return err
 	})
 }

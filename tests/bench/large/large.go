@@ -153,19 +153,14 @@ func (s *store) restart(ctx context.Context) error {
 	return s.start(ctx, "Start after a stop")
 }
 
-// start times the start of the first member, and waits until it uses less than 5% of a core.
+// start times the start of the first member, and waits until it is idle.
 func (s *store) start(ctx context.Context, name string) error {
 	took, err := s.cluster.Restart(ctx, s.cluster.Members[0])
 	if err != nil {
 		return err
 	}
 	s.compare(name, took.Seconds(), harness.Seconds)
-	for {
-		m, err := s.cluster.Measure(func() (harness.Measured, error) { return harness.Measured{}, harness.Pause(ctx, s.Settle) })
-		if err != nil || m.CPU < s.Settle/20 {
-			return err
-		}
-	}
+	return s.cluster.AwaitIdle(ctx, s.Settle)
 }
 
 // backup times `hawser backup create`, which etcd lacks.

@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"os"
 	"os/exec"
@@ -142,16 +141,6 @@ func loading(txns []*pb.TxnRequest, clients int) way {
 // streaming reads all keys with RangeStream, and writes them nowhere.
 func streaming(keys int) way {
 	return way{"RangeStream", func(ctx context.Context, c *harness.Cluster) error {
-		stream, err := pb.NewKVClient(c.Conns[0]).RangeStream(ctx, &pb.RangeRequest{Key: []byte(prefix), RangeEnd: []byte(prefixEnd)})
-		found := 0
-		for err == nil {
-			var chunk *pb.RangeStreamResponse
-			chunk, err = stream.Recv()
-			found += len(chunk.GetRangeResponse().GetKvs())
-		}
-		if !errors.Is(err, io.EOF) || found != keys {
-			return fmt.Errorf("the stream has %d of %d keys: %w", found, keys, err)
-		}
-		return nil
+		return harness.StreamKeys(ctx, c.Conns[0], prefix, prefixEnd, keys)
 	}}
 }
