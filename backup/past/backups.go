@@ -110,6 +110,8 @@ func (s *Source) adopt(ctx context.Context, b *backups, catalog *archive.Catalog
 		first, err := s.cover.inBackup().FirstRevision(own.Files[0])
 		if err != nil { // This backup may not be needed.
 			first = own.FirstRevision()
+		}
+		if err != nil && !s.withoutKeys { // The newest state needs no history.
 			s.cfg.Warn(fmt.Sprintf("Backup %s is not used below revision %d: %v", own.ID, first, err))
 		}
 		b.add(&own, first)

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/hawser-kv/hawser/backup"
+	"github.com/hawser-kv/hawser/backup/archive"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -24,7 +25,7 @@ func (w wholeSpan) includes(key []byte) bool        { return span(w).Contains(ke
 func (w wholeSpan) next(from []byte) ([]byte, bool) { return nextIn(span(w), from) }
 func (w wholeSpan) spans() ([]span, bool)           { return []span{span(w)}, true }
 
-// FindSaved lists the backups, for a user with the role root. It ignores cfg.Keys.
+// FindSaved lists the backups, for a user with the role root. It ignores cfg.Keys. It returns archive.ErrKey if Rows would.
 func FindSaved(ctx context.Context, cfg Config, keys rangepb.Span) (*Saved, error) {
 	cfg.Keys = Keys{Selectors: []Selector{wholeSpan(keys)}}
 	s := &Source{cfg: cfg, cover: cfg.Keys.cover(), withoutKeys: true}
@@ -40,7 +41,14 @@ func FindSaved(ctx context.Context, cfg Config, keys rangepb.Span) (*Saved, erro
 	for _, own := range b.own {
 		saved.Revision = max(saved.Revision, own.Last().Revision)
 	}
-	return saved, nil
+	if saved.Revision == 0 {
+		return saved, nil
+	}
+	point, err := (&archive.Catalog{Backups: b.own}).Find(archive.Selector{Revision: saved.Revision, Keys: s.cover.inBackup()})
+	if err == nil {
+		_, err = point.Users() // They are the smallest part that is encrypted.
+	}
+	return saved, err
 }
 
 // Rows visits the engine rows of the live keys, in order. The visitor may keep them.

@@ -117,6 +117,8 @@ func (r *rangeRecovery) plan(ctx context.Context, id uint64, source adminpb.Reco
 	}
 	saved, err := r.findBackup(ctx, rangepb.Span{Start: plan.Start, End: plan.End})
 	switch {
+	case errors.Is(err, archive.ErrKey):
+		return nil, nil, r.conn.explainBackup(fmt.Errorf("the keys must come from a backup, which needs --identity-file: %w", err))
 	case err != nil:
 		return nil, nil, r.conn.explainBackup(err)
 	case saved.Revision > 0:

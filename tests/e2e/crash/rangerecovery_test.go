@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -14,6 +15,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"filippo.io/age"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
@@ -200,6 +202,31 @@ func TestOneRangeIsRecoveredWhileTheOthersServe(t *testing.T) {
 		cli.until("the erasure on "+m.Name, func() bool { return strings.Contains(m.Log(1<<20), "removed a replica") })
 	}
 	cli.expect(0, "", "range check")
+}
+
+func TestARecoveryFromAnEncryptedBackupAsksForItsKeyBeforeItPlans(t *testing.T) {
+	dir := testcluster.Dir(t)
+	backups, keyFile := filepath.Join(dir, "backups"), filepath.Join(dir, "key.txt")
+	key, err := age.GenerateX25519Identity()
+	check(t, err)
+	check(t, os.WriteFile(keyFile, []byte(key.String()), 0o600))
+	c := processes.Run(t, processes.Options{Binary: compat.HawserBinary(t), Dir: dir, Flags: []string{"--replicas", "1"}})
+	cli, client := commandLine{t, c.Members[:2]}, c.Client(t, c.Members[0])
+	cli.expect(0, "", "cluster set planner=off")
+	cli.expect(0, "", "range split /b")
+	cli.place("/a", "n1")
+	cli.place("/b", "n3")
+	check(t, second(client.Put(within(t), "/b/key", "saved")))
+	cli.expect(0, "", fmt.Sprint("backup create ", backups, " --recipient ", key.Recipient()))
+
+	c.Members[2].Kill()
+	cli.awaitLostRange("/b")
+	command := "range recover --key /b --backups " + backups
+	cli.expect(12, "--identity-file", command+" --dry-run")
+	cli.expect(0, "Replaced", command+" --allow-lost-writes --identity-file "+keyFile)
+	if got := valuesUnder(t, client, "/b/"); got["/b/key"] != "saved" {
+		t.Errorf("the range has %v", got)
+	}
 }
 
 func TestRangesWithoutASurvivorComeFromABackupOrEmpty(t *testing.T) {
