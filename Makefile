@@ -299,6 +299,10 @@ kube-follow: build ## two kube-apiservers move from three etcd members to three 
 kube-rotation: build ## both CAs and all certificates are replaced under two kube-apiservers and steady writes
 	HAWSER_BINARY=$(CURDIR)/bin/hawser .ci/kube-migration -run '^TestKubernetesOutlivesItsCAs$$' -timeout $(TEST_TIMEOUT) $(TESTFLAGS)
 
+.PHONY: kube-proxies
+kube-proxies: build ## two proxies are restarted in turn and get new certificates, under a kube-apiserver and steady writes
+	HAWSER_BINARY=$(CURDIR)/bin/hawser .ci/kube-migration -run '^TestKubernetesOutlivesItsProxies$$' -timeout $(TEST_TIMEOUT) $(TESTFLAGS)
+
 .PHONY: kube-tenant-moves
 kube-tenant-moves: build ## two kube-apiservers move from etcd into a tenant, and on to a cluster of their own
 	HAWSER_BINARY=$(CURDIR)/bin/hawser .ci/kube-migration -run '^TestKubernetesMovesThroughATenant$$' -timeout $(TEST_TIMEOUT) $(TESTFLAGS)
@@ -324,6 +328,11 @@ seaweedfs: build ## a SeaweedFS filer lists and renames 1,000 files on a node wi
 coredns: build ## CoreDNS serves records from three members, which are killed in turn (HAWSER_COREDNS names the binary)
 	coredns=$$(.ci/program HAWSER_COREDNS coredns coredns) && HAWSER_COREDNS=$$coredns HAWSER_BINARY=$(CURDIR)/bin/hawser \
 		go test -count=1 -v -timeout $(TEST_TIMEOUT) -run '^TestCoreDNS$$' $(TESTFLAGS) ./tests/ecosystem/clients
+
+.PHONY: vault
+vault: build ## Vault stores its secrets through two proxies, which are restarted in turn (HAWSER_VAULT names the binary)
+	vault=$$(.ci/program HAWSER_VAULT vault vault) && HAWSER_VAULT=$$vault HAWSER_BINARY=$(CURDIR)/bin/hawser \
+		go test -count=1 -v -timeout $(TEST_TIMEOUT) -run '^TestVault' $(TESTFLAGS) ./tests/ecosystem/clients
 
 # Debian's Python, which has Debian's modules.
 PYTHON ?= /usr/bin/python3

@@ -50,15 +50,7 @@ func startInitialized(t *testing.T) *initialized {
 	run(t, c.binary, args...)
 	run(t, c.binary, "cert", "issue", "app", "--dir", c.dir)
 	for i := range 3 {
-		cmd, log := exec.Command(c.binary, "--config-file", filepath.Join(c.dir, fmt.Sprint("n", i), "hawser.yaml")), new(child.Log)
-		cmd.Env, cmd.Stderr = child.Environ(), log
-		process := must(child.Supervise(cmd))(t)
-		c.members = append(c.members, process)
-		t.Cleanup(func() {
-			if process.Kill(); t.Failed() {
-				t.Logf("the log of n%d ends with:\n%s", i, log.Tail(3000))
-			}
-		})
+		c.members = append(c.members, c.serve("--config-file", filepath.Join(c.dir, fmt.Sprint("n", i), "hawser.yaml")))
 	}
 	// The first answer of each member already demands a login.
 	for _, endpoint := range c.endpoints {
@@ -78,6 +70,19 @@ func startInitialized(t *testing.T) *initialized {
 		_ = app.Close()
 	}
 	return c
+}
+
+// serve runs a server until the test ends.
+func (c *initialized) serve(args ...string) *child.Process {
+	cmd, log := exec.Command(c.binary, args...), new(child.Log)
+	cmd.Env, cmd.Stderr = child.Environ(), log
+	process := must(child.Supervise(cmd))(c.t)
+	c.t.Cleanup(func() {
+		if process.Kill(); c.t.Failed() {
+			c.t.Logf("the log of %s ends with:\n%s", args, log.Tail(3000))
+		}
+	})
+	return process
 }
 
 func (c *initialized) file(name string) string { return filepath.Join(c.dir, "operator", name) }

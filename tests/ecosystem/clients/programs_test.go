@@ -24,7 +24,7 @@ func binary(t *testing.T, variable string) string {
 	t.Helper()
 	path := os.Getenv(variable)
 	if path == "" || testing.Short() {
-		t.Skipf("it needs %s: run `make seaweedfs coredns python-clients reverse-proxies limits test-long`", variable)
+		t.Skipf("it needs %s: run `make seaweedfs coredns vault python-clients reverse-proxies limits test-long`", variable)
 	}
 	return path
 }
