@@ -5,7 +5,9 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io"
 	"math"
+	"net/http"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -18,6 +20,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/encoding/protojson"
 
 	"github.com/hawser-kv/hawser/internal/scratch"
 	"github.com/hawser-kv/hawser/mvcc"
@@ -231,4 +234,56 @@ func wantListShedUnderOverload(t *testing.T, space scratch.Space, rejection code
 	now.Add(int64(10 * time.Second))
 	want("after the overload", "l", codes.OK)
 	wantNothingHeld(t, b)
+}
+
+func TestAReplayedJSONListOutlastsACompactionOrNamesIt(t *testing.T) {
+	put := func(key string) *pb.RequestOp {
+		return &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: []byte(key)}}}
+	}
+	for name, c := range map[string]struct {
+		writes  []*pb.RequestOp
+		isWhole bool
+	}{
+		"another key has changed":   {[]*pb.RequestOp{put("other")}, true},
+		"a sent key has changed":    {[]*pb.RequestOp{put("k00")}, true},
+		"keys were added":           {[]*pb.RequestOp{put("k18a"), put("k18b"), put("k20")}, true},
+		"an unsent key has changed": {[]*pb.RequestOp{put("k18")}, false},
+		"the last key has changed":  {[]*pb.RequestOp{put("k19")}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b, kv, _ := serveLargeList(t, router.Config{Responses: router.NewResponses(router.MinResponseBytes), RequestTimeout: time.Minute})
+			_, addr := startServer(t, b, func(*Config) {})
+			// The sockets hold only a few of the values.
+			resp, err := http.Post("http://"+addr+"/v3/kv/range", "application/json", strings.NewReader(`{"key": "aw==", "range_end": "bA=="}`))
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer resp.Body.Close()
+			written, err := kv.Txn(t.Context(), &pb.TxnRequest{Success: c.writes})
+			if err == nil {
+				_, err = kv.Compact(t.Context(), &pb.CompactionRequest{Revision: written.Header.Revision})
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+			body, err := io.ReadAll(resp.Body)
+			var list pb.RangeResponse
+			invalid := protojson.Unmarshal(body, &list)
+			if !c.isWhole {
+				const want = `{"code":11,"message":"etcdserver: mvcc: required revision has been compacted"}`
+				if err == nil || invalid == nil || !bytes.HasSuffix(body, []byte("\n"+want+"\n")) {
+					t.Errorf("%v, %d keys, and the end %q", err, len(list.Kvs), body[max(len(body)-100, 0):])
+				}
+				return
+			}
+			if err != nil || invalid != nil || len(list.Kvs) != listKeys {
+				t.Fatalf("%d keys: %v, %v", len(list.Kvs), err, invalid)
+			}
+			for i, row := range list.Kvs {
+				if string(row.Key) != fmt.Sprintf("k%02d", i) || len(row.Value) != 1<<20 {
+					t.Errorf("row %d is %s with %d bytes", i, row.Key, len(row.Value))
+				}
+			}
+		})
+	}
 }

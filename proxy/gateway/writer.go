@@ -9,6 +9,10 @@ import (
 	"net/http"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proxy/spill"
 )
 
@@ -56,9 +60,22 @@ func (w *answerWriter) Write(p []byte) (int, error) {
 	}
 	if err != nil {
 		w.cutOff = true
+		w.explainCompaction(err)
 		return 0, err
 	}
 	return len(p), nil
+}
+
+// explainCompaction adds a line with etcd's error to a list that a compaction has cut off. The status has been sent, so the
+// answer must stay invalid and incomplete: a client would otherwise take some of the keys for all.
+func (w *answerWriter) explainCompaction(cause error) {
+	if !errors.Is(cause, mvcc.ErrCompacted) {
+		return
+	}
+	compacted := status.Convert(rpctypes.ErrGRPCCompacted)
+	// If these fail, the client has left.
+	_, _ = fmt.Fprintf(w.patient(w.ResponseWriter), "\n{\"code\":%d,\"message\":%q}\n", compacted.Code(), compacted.Message())
+	_ = w.FlushError()
 }
 
 // writeChunk makes one chunk of all that write writes. net/http makes one of each Write, which would need all of it in

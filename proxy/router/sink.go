@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"slices"
 	"sync/atomic"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -79,18 +80,28 @@ func WithLargeList(ctx context.Context) context.Context {
 }
 
 // readAgain implements spill.Source for a list that is replayed.
-func (s *sink) readAgain(from []byte, rows int64) (kvs []*mvccpb.KeyValue, next []byte, err error) {
+func (s *sink) readAgain(from []byte, rows int64, onlyUnchanged bool) (kvs []*mvccpb.KeyValue, next []byte, err error) {
 	l := &s.list
 	// The call's context may have ended, although its response is still being sent.
 	ctx, cancel := background.WithTimeout(context.Background(), l.r.cfg.RequestTimeout)
 	defer cancel()
 	rest := &pb.RangeRequest{Key: from, RangeEnd: l.req.RangeEnd, Revision: l.revision, KeysOnly: l.req.KeysOnly, Serializable: l.req.Serializable}
-	stream := l.r.newStream(ctx, placementpb.Unchecked, rest, maxMessageBytes/2)
-	page, err := stream.read(ctx, rows)
-	for i := 0; err == nil && i < len(page.kvs); i++ {
-		page.kvs[i], err = s.translator.Row(page.kvs[i])
+	if onlyUnchanged {
+		rest.Revision = 0
 	}
-	return page.kvs, stream.next, err
+	stream := l.r.newStream(ctx, placementpb.Unchecked, rest, maxMessageBytes/2)
+	for more := true; more && int64(len(kvs)) < rows; {
+		page, err := stream.read(ctx, rows-int64(len(kvs)))
+		if err != nil {
+			return nil, nil, err
+		}
+		more = page.more
+		kvs = append(kvs, slices.DeleteFunc(page.kvs, func(kv *mvccpb.KeyValue) bool { return kv.ModRevision > l.revision })...)
+	}
+	for i := 0; err == nil && i < len(kvs); i++ {
+		kvs[i], err = s.translator.Row(kvs[i])
+	}
+	return kvs, stream.next, err
 }
 
 // maySpill reports whether the response is in memory and can move to a file or a replay.

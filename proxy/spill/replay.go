@@ -8,6 +8,8 @@ import (
 	"sync"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"github.com/hawser-kv/hawser/mvcc"
 )
 
 // A page of a Replay ends when it has so many bytes or rows.
@@ -25,8 +27,8 @@ func (e *ReplayError) Error() string { return "spill: cannot read a list again: 
 func (e *ReplayError) Unwrap() error { return e.Cause }
 
 // Source is a list at a fixed revision. It returns so many rows from a key on, as they are sent, and the key
-// at which the next rows begin.
-type Source func(from []byte, rows int64) (kvs []*mvccpb.KeyValue, next []byte, err error)
+// at which the next rows begin. With onlyUnchanged, it reads the newest revision instead, and leaves out the rows that are newer than the list.
+type Source func(from []byte, rows int64, onlyUnchanged bool) (kvs []*mvccpb.KeyValue, next []byte, err error)
 
 // Replay takes the place of a scratch file for a list that can be read twice. It keeps only the sizes and checksums
 // of what is written, and reads the rows from their source again when they are sent, a page at a time.
@@ -101,10 +103,19 @@ func (r *Replay) ReadAt(p []byte, offset int64) (n int, _ error) {
 	return n, nil
 }
 
-// advance moves a cursor to the next page, if that still has the rows that were written.
+// advance moves a cursor to the next page. If the list's revision has been compacted, a page whose rows have not changed since can still be read.
 func (r *Replay) advance(at *replayCursor) error {
+	err := r.readPage(at, false)
+	if errors.Is(err, mvcc.ErrCompacted) && r.readPage(at, true) == nil {
+		return nil
+	}
+	return err
+}
+
+// readPage moves a cursor to the next page, if the source still has the rows that were written.
+func (r *Replay) readPage(at *replayCursor, onlyUnchanged bool) error {
 	page := r.pages[at.nextPage]
-	rows, nextKey, err := r.source(at.nextKey, page.rows)
+	rows, nextKey, err := r.source(at.nextKey, page.rows, onlyUnchanged)
 	if err != nil {
 		return err
 	}

@@ -16,7 +16,7 @@ import (
 func TestAReplayEqualsAFileOrFails(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	var rows []*mvccpb.KeyValue
-	read := func(from []byte, n int64) ([]*mvccpb.KeyValue, []byte, error) {
+	read := func(from []byte, n int64, _ bool) ([]*mvccpb.KeyValue, []byte, error) {
 		first, err := strconv.ParseInt(string(from), 10, 64)
 		return rows[first : first+n], strconv.AppendInt(nil, first+n, 10), err
 	}
