@@ -34,7 +34,7 @@ func OpenProxyFrontend(cfg FrontendConfig, clusterID, nodeID uint64, members *pl
 	return f
 }
 
-// StartProxyTasks starts all background work of a standalone proxy. The server and the simulation
+// StartProxyTasks starts all background work of a standalone proxy, except its ProxyRegistration. The server and the simulation
 // both call it. fail is told of a fault that must end the proxy.
 func StartProxyTasks(g *background.Group, f *Frontend, cluster *membership.FoundCluster, fail func(error)) {
 	g.Every(f.cfg.Tick, func(*background.Task) { f.Keyspace.Tick(f.cfg.ElectionTicks) })

@@ -32,7 +32,10 @@ func defaultProxyName(listener net.Addr) string {
 
 // record returns this run of the proxy, as the cluster is to know it.
 func (p *Proxy) record() *placementpb.Proxy {
-	return &placementpb.Proxy{Id: p.front.NodeID, Name: p.cfg.Name, Release: config.Version, ClientUrls: config.URLStrings(p.cfg.AdvertiseClientURLs)}
+	return &placementpb.Proxy{
+		Id: p.front.NodeID, Name: p.cfg.Name, Release: config.Version,
+		ClientUrls: config.URLStrings(p.cfg.AdvertiseClientURLs),
+	}
 }
 
 // proxiesWithSelf returns the cluster's proxies, with this one even if it is not on record.
@@ -40,33 +43,50 @@ func (p *Proxy) proxiesWithSelf() placementpb.ProxyList {
 	return p.front.Proxies.List().With(&placementpb.ProxyChange{Set: []*placementpb.Proxy{p.record()}})
 }
 
-// register puts the proxy on record, and keeps it there: the cluster may get its list only with an upgrade, and a proxy that
-// was taken to be gone may return. Only the first registration replaces the earlier runs of its name, so two proxies that
-// share one do not displace each other for ever.
-func (p *Proxy) register(ctx context.Context) error {
-	f, isFirst := p.front, true
-	ensure := func(ctx context.Context) error {
-		listed := f.Proxies.List()
-		if f.Version.Current() < placementpb.ProxiesVersion || listed.Get(f.NodeID) != nil {
-			return nil
-		}
-		change := &placementpb.ProxyChange{Set: []*placementpb.Proxy{p.record()}}
-		if isFirst {
-			change.Remove = listed.Named(p.cfg.Name)
-		}
-		isFirst = false
-		return p.changeProxies(ctx, change)
+// ProxyRegistration puts one run of a proxy on record. The server and the simulation both use it, from one task at a time.
+type ProxyRegistration struct {
+	Front  *Frontend
+	Record *placementpb.Proxy
+
+	hasRegistered bool
+}
+
+// Ensure registers the proxy, unless it is on record or the cluster has no list yet. Only the first registration replaces the
+// earlier runs of its name, so two proxies that share one do not displace each other for ever.
+func (r *ProxyRegistration) Ensure(t *background.Task) error {
+	listed := r.Front.Proxies.List()
+	if r.Front.Version.Current() < placementpb.ProxiesVersion || listed.Get(r.Record.Id) != nil {
+		return nil
 	}
-	if err := ensure(ctx); err != nil {
+	change := &placementpb.ProxyChange{Set: []*placementpb.Proxy{r.Record}}
+	if !r.hasRegistered {
+		change.Remove = listed.Named(r.Record.Name)
+	}
+	r.hasRegistered = true
+	if err := r.Front.ChangeProxies(t, change); err != nil {
 		return fmt.Errorf("join the cluster's list of proxies: %w", err)
 	}
-	p.tasks.Every(p.cfg.ElectionTimeout, func(*background.Task) {
-		if p.serving.Err() != nil {
-			return
+	return nil
+}
+
+// Keep repeats Ensure until t stops: the cluster may get its list only with an upgrade, and a proxy that was taken to be gone may return.
+func (r *ProxyRegistration) Keep(t *background.Task, fail func(error)) {
+	cfg := r.Front.cfg
+	for t.Sleep(t.OnGrid(time.Duration(cfg.ElectionTicks) * cfg.Tick)) {
+		if err := r.Ensure(t); err != nil && !t.Stopped() {
+			fail(err)
 		}
-		if err := ensure(p.serving); err != nil && p.serving.Err() == nil {
-			p.fail(fmt.Errorf("join the cluster's list of proxies: %w", err))
-		}
+	}
+}
+
+// register puts the proxy on record, and keeps it there while it serves.
+func (p *Proxy) register(ctx context.Context) error {
+	r := &ProxyRegistration{Front: p.front, Record: p.record()}
+	if err := runTask(ctx, r.Ensure); err != nil {
+		return err
+	}
+	p.tasks.Exec(func() {
+		background.Run(p.serving, func(t *background.Task) { r.Keep(t, p.fail) })
 	})
 	return nil
 }
@@ -85,16 +105,18 @@ func (p *Proxy) leave() {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), leaveTimeout)
 	defer cancel()
-	if err := p.changeProxies(ctx, change); err != nil {
+	if err := runTask(ctx, func(t *background.Task) error { return f.ChangeProxies(t, change) }); err != nil {
 		p.log.Warn("failed to tell the cluster of the stop; it lists this proxy as not answering", zap.Error(err))
 	}
 }
 
-// changeProxies repeats a change until it is committed or rejected, or ctx ends.
-func (p *Proxy) changeProxies(ctx context.Context, c *placementpb.ProxyChange) error {
+// ChangeProxies repeats a change of their list until it is committed or rejected, or t stops.
+func (f *Frontend) ChangeProxies(t *background.Task, c *placementpb.ProxyChange) error {
 	request := &placementpb.PlacementRequest{Action: placementpb.PlacementRequest_ACTION_CHANGE_PROXIES, Proxies: c, Permit: placementpb.Unchecked}
 	for {
-		result, err := placementAdmin{p.front, p.process}.Ask(ctx, request)
+		result, err := background.Await(t, background.Forever, func(done func(*placementpb.PlacementResult, error)) func() {
+			return f.Client.Placement(request, done)
+		})
 		switch {
 		case err != nil || result.Refused:
 		case result.Outcome == placementpb.PlacementOutcome_PLACEMENT_OUTCOME_DONE:
@@ -102,8 +124,8 @@ func (p *Proxy) changeProxies(ctx context.Context, c *placementpb.ProxyChange) e
 		default:
 			return errors.New(result.Message)
 		}
-		if !background.Sleep(ctx, client.RetryPause) {
-			return ctx.Err()
+		if !t.Sleep(client.RetryPause) {
+			return context.Canceled
 		}
 	}
 }

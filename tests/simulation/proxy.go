@@ -124,13 +124,19 @@ func (n *simNode) serveAsProxy(t *background.Task, cfg node.CoreConfig, cluster 
 	p.front = node.OpenProxyFrontend(cfg.FrontendConfig, found.ClusterId, p.id, found.Members, memberNetwork{n: n})
 	p.cluster, n.down = cluster, false
 	n.keepTokens()
-	node.StartProxyTasks(t.Group(), p.front, cluster, func(err error) { w.failed(fmt.Errorf("proxy %d ends: %w", n.index, err)) })
-	if err = p.front.AwaitSequencer(t); t.Stopped() {
+	fail := func(err error) { w.failed(fmt.Errorf("proxy %d ends: %w", n.index, err)) }
+	node.StartProxyTasks(t.Group(), p.front, cluster, fail)
+	registration := &node.ProxyRegistration{Front: p.front, Record: &placementpb.Proxy{Id: p.id, Name: fmt.Sprint("proxy", n.index)}}
+	if err = p.front.AwaitSequencer(t); err == nil {
+		err = registration.Ensure(t)
+	}
+	if t.Stopped() {
 		return nil
 	}
 	if err != nil {
 		return err
 	}
+	t.Group().Go(func(t *background.Task) { registration.Keep(t, fail) })
 	p.ready = true
 	w.stats.Proxies.Starts++
 	return nil
@@ -202,7 +208,7 @@ func (w *world) proxyStep() {
 
 func (w *world) proxyFault(n *simNode) {
 	member := w.nodes[w.rng.IntN(len(w.nodes))]
-	switch w.rng.IntN(7) {
+	switch w.rng.IntN(8) {
 	case 0, 1, 2:
 		n.crashProxy(w.faultTime([]time.Duration{soonBack, maxDown}[w.rng.IntN(2)]))
 	case 3:
@@ -211,6 +217,8 @@ func (w *world) proxyFault(n *simNode) {
 		n.pausedUntil = w.time.now + w.faultTime(maxPause)
 	case 4:
 		w.stream(n.index, member.index).breakOff()
+	case 5:
+		n.unlist()
 	default:
 		// It loses one member, or all.
 		w.stats.Proxies.Partitions++
@@ -223,6 +231,20 @@ func (w *world) proxyFault(n *simNode) {
 		}
 		w.healLater()
 	}
+}
+
+// unlist removes a running proxy from the cluster's list, as an operator does who takes it to be gone.
+func (n *simNode) unlist() {
+	p := n.proxy
+	if !p.ready || p.front.Proxies.List().Get(p.id) == nil {
+		return
+	}
+	n.w.note("proxy %d is removed from the list", n.index)
+	n.tasks.group.Go(func(t *background.Task) {
+		if err := p.front.ChangeProxies(t, &placementpb.ProxyChange{Remove: []uint64{p.id}}); !t.Stopped() {
+			n.w.failedIf(err)
+		}
+	})
 }
 
 // crashProxy kills the proxy, and starts another in its place after some time.
@@ -262,7 +284,7 @@ func (w *world) proxiesIdle() bool {
 	return true
 }
 
-// finishProxies waits until the proxies know the current members, and the sequencer has forgotten
+// finishProxies waits until the proxies know the current members and are on their list, and the sequencer has forgotten
 // the ids of their earlier lives.
 func (w *world) finishProxies() error {
 	if len(w.proxies) == 0 {
@@ -280,6 +302,9 @@ func (w *world) finishProxies() error {
 			for _, n := range w.proxies {
 				if n.proxy.ready && n.front().Members.List().Generation() < member.core.Members.List().Generation() {
 					return fmt.Errorf("proxy %d has older members than node %d", n.index, member.index)
+				}
+				if c := member.core; c.Version.Current() >= placementpb.ProxiesVersion && c.Proxies.List().Get(n.proxy.id) == nil {
+					return fmt.Errorf("node %d does not list proxy %d", member.index, n.index)
 				}
 			}
 		}
