@@ -118,12 +118,15 @@ func clientURLs(members []*pb.Member) (urls []string) {
 	return urls
 }
 
-// drainAndRemove returns once a member has gone.
+// drainAndRemove returns once a member has gone. It refuses a name that may also mean a proxy.
 func (r *nodeRemoval) drainAndRemove(ctx context.Context, name string, member *pb.Member, members []*pb.Member) error {
 	r.preferOthers(member, members)
 	st, err := lookUp(ctx, r.conn, (*admin).ClusterStatus, &adminpb.ClusterStatusRequest{})
 	if err != nil {
 		return err
+	}
+	if slices.ContainsFunc(st.Proxies, func(p *adminpb.ServerAnswer) bool { return p.Name == name }) {
+		return failf(exitUsage, "a member and a proxy have the name %s: use the ID from \"hawser node list\"", name)
 	}
 	node := statusOfNode(st, member.ID)
 	receivers := slices.DeleteFunc(slices.Clone(st.Nodes), func(n *adminpb.NodeStatus) bool { return n == node || n.Role != "voter" || n.Draining })
