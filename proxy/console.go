@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/emptypb"
 
+	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proxy/origin"
 )
 
@@ -27,6 +28,7 @@ func (s *Server) consoleCall(ctx context.Context, method string, req any, call g
 }
 
 // consoleCaller identifies the sender of a request by its session or token, or else by its certificate.
+// An ended session counts as an invalid token.
 func (s *Server) consoleCaller(r *http.Request) (context.Context, error) {
 	// Until it is ready, the server may not know that authentication is on.
 	if !s.isReady() {
@@ -38,7 +40,13 @@ func (s *Server) consoleCaller(r *http.Request) (context.Context, error) {
 	}
 	if token := r.Header.Get("Authorization"); token != "" {
 		if session, ok := s.cfg.Guard.Sessions.Open(token); ok {
-			ctx, token = context.WithValue(ctx, sessionKey{}, session.ID), session.Token
+			isOpen, err := s.cfg.Inspector.IsSessionOpen(ctx, &adminpb.SessionCheck{Id: session.ID, BeganUnixNs: session.Began})
+			if err != nil {
+				return nil, err
+			}
+			if isOpen {
+				ctx, token = context.WithValue(ctx, sessionKey{}, session.ID), session.Token
+			}
 		}
 		ctx = metadata.NewIncomingContext(ctx, metadata.Pairs(rpctypes.TokenFieldNameGRPC, token))
 		s.cfg.Guard.AwaitToken(ctx, s.cfg.Router)

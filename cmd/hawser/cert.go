@@ -185,6 +185,7 @@ func (c *certs) checkCommand() *cobra.Command {
 }
 
 // checkCertificates fails unless all servers use the files of a directory and are ready for a step, and otherwise names them.
+// Of a proxy that has lapsed it only warns.
 func (e env) checkCertificates(ctx context.Context, d *pki.Directory, before pki.Step) error {
 	status, err := lookUp(ctx, e.conn, (*admin).ClusterStatus, &adminpb.ClusterStatusRequest{})
 	if err != nil {
@@ -200,7 +201,9 @@ func (e env) checkCertificates(ctx context.Context, d *pki.Directory, before pki
 	if len(differences) > 0 {
 		return failf(exitPrecondition, "the directory's files are not in use everywhere; copy them, and try again:\n  %s", strings.Join(differences, "\n  "))
 	}
-	names := each(status.Tls, func(s *adminpb.ServerTLS) string { return s.Server.GetName() })
+	servers := each(status.Tls, (*adminpb.ServerTLS).GetServer)
+	warnOfServers(e.stderr, servers)
+	names := each(slices.DeleteFunc(servers, (*adminpb.ServerAnswer).GetLapsed), (*adminpb.ServerAnswer).GetName)
 	e.out.line("The directory's files are in use at %s.", config.PlainText(strings.Join(names, ", ")))
 	return nil
 }

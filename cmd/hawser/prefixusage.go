@@ -116,7 +116,11 @@ func warnOfServers(stderr io.Writer, servers []*adminpb.ServerAnswer) []object {
 		if s.Proxy {
 			kind = "proxy"
 		}
-		fmt.Fprintf(stderr, "Warning: %s %q (%x) %s.\n", kind, s.Name, s.Id, quoted[1:len(quoted)-1])
+		why := quoted[1 : len(quoted)-1]
+		if s.Lapsed {
+			why += ", and serves nobody until it has reached a member"
+		}
+		fmt.Fprintf(stderr, "Warning: %s %q (%x) %s.\n", kind, s.Name, s.Id, why)
 	}
 	return all
 }

@@ -47,7 +47,7 @@ func (e env) printConnections(resp *adminpb.UserConnectionsResponse, disconnect 
 		}
 	}
 	e.out.json(map[string]any{"connections": list, "omitted": omitted, "servers": warnOfServers(e.stderr, answers)})
-	incomplete := slices.ContainsFunc(answers, func(s *adminpb.ServerAnswer) bool { return s.GetError() != "" })
+	incomplete := slices.ContainsFunc(answers, func(s *adminpb.ServerAnswer) bool { return s.GetError() != "" && !s.GetLapsed() })
 	if disconnect && incomplete {
 		e.out.fail(failf(exitFailed, "the user may still be connected to the servers that are named above; repeat the command, or restart them"))
 	}

@@ -14,7 +14,7 @@ import (
 )
 
 // Describe implements placementpb.ProxiesServer. A proxy has no disk, so it learns here how the members protect their
-// keys, what they have revoked, and which sessions and connections they have ended.
+// keys, what they have revoked, and which connections they have ended.
 func (s peerServer) Describe(_ context.Context, r *placementpb.DescribeMemberRequest) (*placementpb.MemberDescription, error) {
 	cfg := &s.n.cfg.Config
 	d := s.core.Describe()
@@ -28,8 +28,7 @@ func (s peerServer) Describe(_ context.Context, r *placementpb.DescribeMemberReq
 			d.Revocations[name] = port.Revocations()
 		}
 	}
-	endings, known := s.n.inspector.Endings(time.Duration(r.EndingsWithinMs) * time.Millisecond)
-	d.Endings, d.EndingsKnownMs = endings, uint64(known.Milliseconds())
+	d.Endings = s.n.inspector.Brief(r.ProxyId, time.Duration(r.EndingsWithinMs)*time.Millisecond)
 	return d, nil
 }
 

@@ -23,6 +23,8 @@ import (
 // Proxy is a running standalone proxy: a node's listeners and services over a frontend alone.
 type Proxy struct {
 	*process
+	// id is new at each start.
+	id uint64
 	// clusterID is that of the members whose settings the proxy has taken.
 	clusterID uint64
 	// isNamed: the operator has given the proxy its name.
@@ -66,7 +68,7 @@ func newProxy(cfg Config) (*Proxy, error) {
 		return nil, err
 	}
 	n.diskless = true
-	return &Proxy{process: n, introductions: new(sync.Map)}, nil
+	return &Proxy{process: n, id: newID(), introductions: new(sync.Map)}, nil
 }
 
 // begin starts everything, and returns when the sequencer has answered and the cluster knows the proxy.
@@ -116,17 +118,16 @@ func (p *Proxy) openPeerTLS() (err error) {
 	return p.openPort(&p.peerTLS, "peer", p.cfg.PeerTLS, p.cfg.PeerAutoTLS, p.cfg.ListenPeerURLs, tlsport.PeerRole{Calls: true})
 }
 
-// openFrontend opens the parts that serve clients, under a new id, for the cluster that was found.
+// openFrontend opens the parts that serve clients, for the cluster that was found.
 func (p *Proxy) openFrontend(found *placementpb.MemberDescription) {
-	id := newID()
 	cc := CoreConfig{FrontendConfig: p.frontendConfig()}
 	if p.cfg.Tune != nil {
 		p.cfg.Tune(&cc)
 	}
 	p.link = remote.NewLink(remote.LinkConfig{
-		ClusterID: found.ClusterId, NodeID: id, Proxy: true, Conn: p.sequencerConn, Pacer: p.pacer, Logger: p.log,
+		ClusterID: found.ClusterId, NodeID: p.id, Proxy: true, Conn: p.sequencerConn, Pacer: p.pacer, Logger: p.log,
 	})
-	p.use(OpenProxyFrontend(cc.FrontendConfig, found.ClusterId, id, found.Members, proxyNetwork{p.conns, p.link}))
+	p.use(OpenProxyFrontend(cc.FrontendConfig, found.ClusterId, p.id, found.Members, proxyNetwork{p.conns, p.link}))
 }
 
 // proxyNetwork is the Network of a standalone proxy, which has no peer port and does not measure its link.

@@ -20,12 +20,15 @@ import (
 // the question takes, and the time between the arrivals of one ending at different members.
 const endingsOverlap = 30 * time.Second
 
+// lapseFactor is how many times as long as it takes to be overdue a briefing lasts. A slow link must not end it.
+const lapseFactor = 10
+
 var (
-	errNoBriefing   = status.Error(codes.Unavailable, "hawser: no member answers this proxy, so it cannot tell whether your session has ended")
+	errNoBriefing   = status.Error(codes.Unavailable, "hawser: no member answers this proxy, so it cannot tell whether your access has ended")
 	errAccessChange = status.Error(codes.Unavailable, "hawser: connections were ended while this proxy was away; the call had no effect, so retry it")
 )
 
-// briefing is what a standalone proxy has learnt from the descriptions of members: their revocations, sign-outs and disconnects.
+// briefing is what a standalone proxy has learnt from the descriptions of members: their revocations and disconnects.
 // It gets one in every election timeout. If the last is too old, as after a pause of the process, calls wait for the next.
 type briefing struct {
 	// inspector carries out the endings. It is nil until the proxy can have clients.
@@ -64,7 +67,7 @@ func (p *Proxy) descriptionOf(ctx context.Context, conn grpc.ClientConnInterface
 	b.mu.Unlock()
 	asked := time.Now()
 	within := asked.Sub(*b.askedAt.Load()) + endingsOverlap
-	d, err := describeMember(ctx, conn, &placementpb.DescribeMemberRequest{KnownRevocations: known, EndingsWithinMs: uint64(within.Milliseconds())})
+	d, err := describeMember(ctx, conn, &placementpb.DescribeMemberRequest{ProxyId: p.id, KnownRevocations: known, EndingsWithinMs: uint64(within.Milliseconds())})
 	if err != nil || d.ClusterId != p.clusterID {
 		return d, err
 	}
@@ -94,30 +97,31 @@ func (p *Proxy) takeBriefing(d *placementpb.MemberDescription, asked time.Time) 
 			b.changes.Add(1)
 		}
 	}
-	last := *b.askedAt.Load()
-	if inspector := b.inspector.Load(); inspector != nil {
-		var absent time.Duration
-		if !p.isBriefed() {
-			absent = time.Since(last)
-		}
-		if inspector.CatchUp(d.Endings, time.Duration(d.EndingsKnownMs)*time.Millisecond, absent) {
-			b.changes.Add(1)
-		}
+	if inspector := b.inspector.Load(); inspector != nil && inspector.CatchUp(d.Endings) {
+		b.changes.Add(1)
 	}
-	if asked.After(last) {
+	if asked.After(*b.askedAt.Load()) {
 		b.askedAt.Store(&asked)
 	}
 	b.unanswered.Store(false)
 	return nil
 }
 
-// isBriefed reports whether the next briefing is not overdue.
-func (p *Proxy) isBriefed() bool {
-	return time.Since(*p.briefing.askedAt.Load()) < p.cfg.ElectionTimeout+answerTimeout(p.cfg.ElectionTimeout)
+// overdueAfter is the age of a briefing at which the next should have come.
+func (p *Proxy) overdueAfter() time.Duration {
+	return p.cfg.ElectionTimeout + answerTimeout(p.cfg.ElectionTimeout)
 }
 
-// awaitBriefing is a proxy.Check that holds a call, or a message of a stream, while a briefing is overdue. If no member
-// answers, there are no keys to serve, and the call goes on to get its usual error. One of the console, which has no method, fails.
+// lapsesAfter is the age of a briefing at which the proxy stops serving. The members rely on that.
+func (p *Proxy) lapsesAfter() time.Duration { return lapseFactor * p.overdueAfter() }
+
+// isBriefed reports whether the next briefing is not overdue.
+func (p *Proxy) isBriefed() bool { return p.briefing.age() < p.overdueAfter() }
+
+func (b *briefing) age() time.Duration { return time.Since(*b.askedAt.Load()) }
+
+// awaitBriefing is a proxy.Check that holds a call, or a message of a stream, while a briefing is overdue. If no member answers,
+// the call goes on, usually to get the error of an outage. It fails once the briefing has lapsed, or if it is the console's, which has no method.
 func (p *Proxy) awaitBriefing(ctx context.Context, method string) error {
 	b := &p.briefing
 	changes := b.changes.Load()
@@ -136,7 +140,7 @@ func (p *Proxy) awaitBriefing(ctx context.Context, method string) error {
 	switch {
 	case b.changes.Load() != changes: // This call's connection may be among them, and close only later.
 		return errAccessChange
-	case method == "" && !p.isBriefed():
+	case method == "" && !p.isBriefed(), b.age() >= p.lapsesAfter():
 		return errNoBriefing
 	}
 	return nil

@@ -33,8 +33,8 @@ func defaultProxyName(listener net.Addr) string {
 // record returns this run of the proxy, as the cluster is to know it.
 func (p *Proxy) record() *placementpb.Proxy {
 	return &placementpb.Proxy{
-		Id: p.front.NodeID, Name: p.cfg.Name, Release: config.Version,
-		ClientUrls: config.URLStrings(p.cfg.AdvertiseClientURLs),
+		Id: p.id, Name: p.cfg.Name, Release: config.Version,
+		ClientUrls: config.URLStrings(p.cfg.AdvertiseClientURLs), LapseMs: uint64(p.lapsesAfter().Milliseconds()),
 	}
 }
 

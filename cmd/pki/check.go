@@ -32,6 +32,9 @@ func (d *Directory) Differences(servers []*adminpb.ServerTLS, before Step) (foun
 		note := func(format string, args ...any) {
 			found = append(found, cmp.Or(server.Server.GetName(), "a server")+": "+fmt.Sprintf(format, args...))
 		}
+		if server.Server.GetLapsed() { // Like one that is stopped, it has no clients.
+			continue
+		}
 		if why := server.Server.GetError(); why != "" {
 			note("%s", why)
 			continue

@@ -21,6 +21,60 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// SessionState is the answer. Release 0.9.0 gives none.
+type SessionState int32
+
+const (
+	SessionState_SESSION_STATE_UNSPECIFIED SessionState = 0
+	SessionState_SESSION_STATE_OPEN        SessionState = 1
+	SessionState_SESSION_STATE_ENDED       SessionState = 2
+	// It began before the server's memory of sign-outs does.
+	SessionState_SESSION_STATE_TOO_OLD SessionState = 3
+)
+
+// Enum value maps for SessionState.
+var (
+	SessionState_name = map[int32]string{
+		0: "SESSION_STATE_UNSPECIFIED",
+		1: "SESSION_STATE_OPEN",
+		2: "SESSION_STATE_ENDED",
+		3: "SESSION_STATE_TOO_OLD",
+	}
+	SessionState_value = map[string]int32{
+		"SESSION_STATE_UNSPECIFIED": 0,
+		"SESSION_STATE_OPEN":        1,
+		"SESSION_STATE_ENDED":       2,
+		"SESSION_STATE_TOO_OLD":     3,
+	}
+)
+
+func (x SessionState) Enum() *SessionState {
+	p := new(SessionState)
+	*p = x
+	return p
+}
+
+func (x SessionState) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (SessionState) Descriptor() protoreflect.EnumDescriptor {
+	return file_proto_adminpb_inspection_proto_enumTypes[0].Descriptor()
+}
+
+func (SessionState) Type() protoreflect.EnumType {
+	return &file_proto_adminpb_inspection_proto_enumTypes[0]
+}
+
+func (x SessionState) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use SessionState.Descriptor instead.
+func (SessionState) EnumDescriptor() ([]byte, []int) {
+	return file_proto_adminpb_inspection_proto_rawDescGZIP(), []int{0}
+}
+
 type AnnounceRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId     uint64                 `protobuf:"varint,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
@@ -395,10 +449,11 @@ func (x *MeasureResponse) GetLarge() []*UsageEntry {
 type SampleRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId uint64                 `protobuf:"varint,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	// connections, or end_session with the id of a console's login, may take their place.
-	Connections *UserConnectionsRequest `protobuf:"bytes,30,opt,name=connections,proto3" json:"connections,omitempty"`
-	EndSession  string                  `protobuf:"bytes,31,opt,name=end_session,json=endSession,proto3" json:"end_session,omitempty"`
-	// ending_id comes with a disconnect and with end_session. A server carries out each id once.
+	// connections, check_session, or end_session with the id of a console's login, may take their place.
+	Connections  *UserConnectionsRequest `protobuf:"bytes,30,opt,name=connections,proto3" json:"connections,omitempty"`
+	EndSession   string                  `protobuf:"bytes,31,opt,name=end_session,json=endSession,proto3" json:"end_session,omitempty"`
+	CheckSession *SessionCheck           `protobuf:"bytes,34,opt,name=check_session,json=checkSession,proto3" json:"check_session,omitempty"`
+	// ending_id comes with a disconnect. A server carries out each id once.
 	EndingId uint64 `protobuf:"varint,32,opt,name=ending_id,json=endingId,proto3" json:"ending_id,omitempty"`
 	// revision is the newest that the caller knows.
 	Revision int64           `protobuf:"varint,33,opt,name=revision,proto3" json:"revision,omitempty"`
@@ -463,6 +518,13 @@ func (x *SampleRequest) GetEndSession() string {
 	return ""
 }
 
+func (x *SampleRequest) GetCheckSession() *SessionCheck {
+	if x != nil {
+		return x.CheckSession
+	}
+	return nil
+}
+
 func (x *SampleRequest) GetEndingId() uint64 {
 	if x != nil {
 		return x.EndingId
@@ -512,6 +574,59 @@ func (x *SampleRequest) GetTls() bool {
 	return false
 }
 
+// SessionCheck asks a member about a login of the console.
+type SessionCheck struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	BeganUnixNs   int64                  `protobuf:"varint,2,opt,name=began_unix_ns,json=beganUnixNs,proto3" json:"began_unix_ns,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SessionCheck) Reset() {
+	*x = SessionCheck{}
+	mi := &file_proto_adminpb_inspection_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SessionCheck) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SessionCheck) ProtoMessage() {}
+
+func (x *SessionCheck) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_adminpb_inspection_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SessionCheck.ProtoReflect.Descriptor instead.
+func (*SessionCheck) Descriptor() ([]byte, []int) {
+	return file_proto_adminpb_inspection_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *SessionCheck) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *SessionCheck) GetBeganUnixNs() int64 {
+	if x != nil {
+		return x.BeganUnixNs
+	}
+	return 0
+}
+
 type SampleResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Servers       []*ServerSample        `protobuf:"bytes,1,rep,name=servers,proto3" json:"servers,omitempty"`
@@ -521,7 +636,7 @@ type SampleResponse struct {
 
 func (x *SampleResponse) Reset() {
 	*x = SampleResponse{}
-	mi := &file_proto_adminpb_inspection_proto_msgTypes[7]
+	mi := &file_proto_adminpb_inspection_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -533,7 +648,7 @@ func (x *SampleResponse) String() string {
 func (*SampleResponse) ProtoMessage() {}
 
 func (x *SampleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_inspection_proto_msgTypes[7]
+	mi := &file_proto_adminpb_inspection_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -546,7 +661,7 @@ func (x *SampleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SampleResponse.ProtoReflect.Descriptor instead.
 func (*SampleResponse) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_inspection_proto_rawDescGZIP(), []int{7}
+	return file_proto_adminpb_inspection_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *SampleResponse) GetServers() []*ServerSample {
@@ -561,10 +676,13 @@ type ServerSample struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Server *ServerAnswer          `protobuf:"bytes,1,opt,name=server,proto3" json:"server,omitempty"`
 	// connections has no server.
-	Connections *ServerConnections  `protobuf:"bytes,30,opt,name=connections,proto3" json:"connections,omitempty"`
-	Top         *TopResponse        `protobuf:"bytes,2,opt,name=top,proto3" json:"top,omitempty"`
-	Periods     []*HeatPeriod       `protobuf:"bytes,3,rep,name=periods,proto3" json:"periods,omitempty"`
-	Events      *ListEventsResponse `protobuf:"bytes,4,opt,name=events,proto3" json:"events,omitempty"`
+	Connections *ServerConnections `protobuf:"bytes,30,opt,name=connections,proto3" json:"connections,omitempty"`
+	Session     SessionState       `protobuf:"varint,31,opt,name=session,proto3,enum=hawser.adminpb.SessionState" json:"session,omitempty"`
+	// lapsed_proxies are the ids of the listed proxies that this member has not briefed within their lapse_ms.
+	LapsedProxies []uint64            `protobuf:"varint,32,rep,packed,name=lapsed_proxies,json=lapsedProxies,proto3" json:"lapsed_proxies,omitempty"`
+	Top           *TopResponse        `protobuf:"bytes,2,opt,name=top,proto3" json:"top,omitempty"`
+	Periods       []*HeatPeriod       `protobuf:"bytes,3,rep,name=periods,proto3" json:"periods,omitempty"`
+	Events        *ListEventsResponse `protobuf:"bytes,4,opt,name=events,proto3" json:"events,omitempty"`
 	// tls has no server.
 	Tls           *ServerTLS `protobuf:"bytes,20,opt,name=tls,proto3" json:"tls,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -573,7 +691,7 @@ type ServerSample struct {
 
 func (x *ServerSample) Reset() {
 	*x = ServerSample{}
-	mi := &file_proto_adminpb_inspection_proto_msgTypes[8]
+	mi := &file_proto_adminpb_inspection_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -585,7 +703,7 @@ func (x *ServerSample) String() string {
 func (*ServerSample) ProtoMessage() {}
 
 func (x *ServerSample) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_inspection_proto_msgTypes[8]
+	mi := &file_proto_adminpb_inspection_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -598,7 +716,7 @@ func (x *ServerSample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerSample.ProtoReflect.Descriptor instead.
 func (*ServerSample) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_inspection_proto_rawDescGZIP(), []int{8}
+	return file_proto_adminpb_inspection_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ServerSample) GetServer() *ServerAnswer {
@@ -611,6 +729,20 @@ func (x *ServerSample) GetServer() *ServerAnswer {
 func (x *ServerSample) GetConnections() *ServerConnections {
 	if x != nil {
 		return x.Connections
+	}
+	return nil
+}
+
+func (x *ServerSample) GetSession() SessionState {
+	if x != nil {
+		return x.Session
+	}
+	return SessionState_SESSION_STATE_UNSPECIFIED
+}
+
+func (x *ServerSample) GetLapsedProxies() []uint64 {
+	if x != nil {
+		return x.LapsedProxies
 	}
 	return nil
 }
@@ -656,7 +788,7 @@ type HeatPeriod struct {
 
 func (x *HeatPeriod) Reset() {
 	*x = HeatPeriod{}
-	mi := &file_proto_adminpb_inspection_proto_msgTypes[9]
+	mi := &file_proto_adminpb_inspection_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -668,7 +800,7 @@ func (x *HeatPeriod) String() string {
 func (*HeatPeriod) ProtoMessage() {}
 
 func (x *HeatPeriod) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_inspection_proto_msgTypes[9]
+	mi := &file_proto_adminpb_inspection_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -681,7 +813,7 @@ func (x *HeatPeriod) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeatPeriod.ProtoReflect.Descriptor instead.
 func (*HeatPeriod) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_inspection_proto_rawDescGZIP(), []int{9}
+	return file_proto_adminpb_inspection_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *HeatPeriod) GetKeys() [][]byte {
@@ -710,7 +842,7 @@ type PollRequest struct {
 
 func (x *PollRequest) Reset() {
 	*x = PollRequest{}
-	mi := &file_proto_adminpb_inspection_proto_msgTypes[10]
+	mi := &file_proto_adminpb_inspection_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -722,7 +854,7 @@ func (x *PollRequest) String() string {
 func (*PollRequest) ProtoMessage() {}
 
 func (x *PollRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_inspection_proto_msgTypes[10]
+	mi := &file_proto_adminpb_inspection_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -735,7 +867,7 @@ func (x *PollRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PollRequest.ProtoReflect.Descriptor instead.
 func (*PollRequest) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_inspection_proto_rawDescGZIP(), []int{10}
+	return file_proto_adminpb_inspection_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *PollRequest) GetClusterId() uint64 {
@@ -769,7 +901,7 @@ type PollResponse struct {
 
 func (x *PollResponse) Reset() {
 	*x = PollResponse{}
-	mi := &file_proto_adminpb_inspection_proto_msgTypes[11]
+	mi := &file_proto_adminpb_inspection_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -781,7 +913,7 @@ func (x *PollResponse) String() string {
 func (*PollResponse) ProtoMessage() {}
 
 func (x *PollResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_inspection_proto_msgTypes[11]
+	mi := &file_proto_adminpb_inspection_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -794,7 +926,7 @@ func (x *PollResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PollResponse.ProtoReflect.Descriptor instead.
 func (*PollResponse) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_inspection_proto_rawDescGZIP(), []int{11}
+	return file_proto_adminpb_inspection_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *PollResponse) GetNumber() uint64 {
@@ -842,25 +974,31 @@ const file_proto_adminpb_inspection_proto_rawDesc = "" +
 	"\x0fMeasureResponse\x12\x18\n" +
 	"\arefused\x18\x01 \x03(\x04R\arefused\x124\n" +
 	"\aentries\x18\x02 \x03(\v2\x1a.hawser.adminpb.UsageEntryR\aentries\x120\n" +
-	"\x05large\x18\x03 \x03(\v2\x1a.hawser.adminpb.UsageEntryR\x05large\"\xa1\x03\n" +
+	"\x05large\x18\x03 \x03(\v2\x1a.hawser.adminpb.UsageEntryR\x05large\"\xe4\x03\n" +
 	"\rSampleRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12H\n" +
 	"\vconnections\x18\x1e \x01(\v2&.hawser.adminpb.UserConnectionsRequestR\vconnections\x12\x1f\n" +
 	"\vend_session\x18\x1f \x01(\tR\n" +
-	"endSession\x12\x1b\n" +
+	"endSession\x12A\n" +
+	"\rcheck_session\x18\" \x01(\v2\x1c.hawser.adminpb.SessionCheckR\fcheckSession\x12\x1b\n" +
 	"\tending_id\x18  \x01(\x04R\bendingId\x12\x1a\n" +
 	"\brevision\x18! \x01(\x03R\brevision\x12,\n" +
 	"\x03top\x18\x02 \x01(\v2\x1a.hawser.adminpb.TopRequestR\x03top\x129\n" +
 	"\bheat_map\x18\x03 \x01(\v2\x1e.hawser.adminpb.HeatMapRequestR\aheatMap\x12\x17\n" +
 	"\aunix_ms\x18\x04 \x01(\x03R\x06unixMs\x129\n" +
 	"\x06events\x18\x05 \x01(\v2!.hawser.adminpb.ListEventsRequestR\x06events\x12\x10\n" +
-	"\x03tls\x18\x14 \x01(\bR\x03tls\"H\n" +
+	"\x03tls\x18\x14 \x01(\bR\x03tls\"B\n" +
+	"\fSessionCheck\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\"\n" +
+	"\rbegan_unix_ns\x18\x02 \x01(\x03R\vbeganUnixNs\"H\n" +
 	"\x0eSampleResponse\x126\n" +
-	"\aservers\x18\x01 \x03(\v2\x1c.hawser.adminpb.ServerSampleR\aservers\"\xd7\x02\n" +
+	"\aservers\x18\x01 \x03(\v2\x1c.hawser.adminpb.ServerSampleR\aservers\"\xb6\x03\n" +
 	"\fServerSample\x124\n" +
 	"\x06server\x18\x01 \x01(\v2\x1c.hawser.adminpb.ServerAnswerR\x06server\x12C\n" +
-	"\vconnections\x18\x1e \x01(\v2!.hawser.adminpb.ServerConnectionsR\vconnections\x12-\n" +
+	"\vconnections\x18\x1e \x01(\v2!.hawser.adminpb.ServerConnectionsR\vconnections\x126\n" +
+	"\asession\x18\x1f \x01(\x0e2\x1c.hawser.adminpb.SessionStateR\asession\x12%\n" +
+	"\x0elapsed_proxies\x18  \x03(\x04R\rlapsedProxies\x12-\n" +
 	"\x03top\x18\x02 \x01(\v2\x1b.hawser.adminpb.TopResponseR\x03top\x124\n" +
 	"\aperiods\x18\x03 \x03(\v2\x1a.hawser.adminpb.HeatPeriodR\aperiods\x12:\n" +
 	"\x06events\x18\x04 \x01(\v2\".hawser.adminpb.ListEventsResponseR\x06events\x12+\n" +
@@ -876,7 +1014,12 @@ const file_proto_adminpb_inspection_proto_rawDesc = "" +
 	"\aanswers\x18\x03 \x01(\x04R\aanswers\"_\n" +
 	"\fPollResponse\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x127\n" +
-	"\arequest\x18\x02 \x01(\v2\x1d.hawser.adminpb.SampleRequestR\arequest2\xb3\x02\n" +
+	"\arequest\x18\x02 \x01(\v2\x1d.hawser.adminpb.SampleRequestR\arequest*y\n" +
+	"\fSessionState\x12\x1d\n" +
+	"\x19SESSION_STATE_UNSPECIFIED\x10\x00\x12\x16\n" +
+	"\x12SESSION_STATE_OPEN\x10\x01\x12\x17\n" +
+	"\x13SESSION_STATE_ENDED\x10\x02\x12\x19\n" +
+	"\x15SESSION_STATE_TOO_OLD\x10\x032\xb3\x02\n" +
 	"\n" +
 	"Inspection\x12J\n" +
 	"\aMeasure\x12\x1e.hawser.adminpb.MeasureRequest\x1a\x1f.hawser.adminpb.MeasureResponse\x12G\n" +
@@ -896,66 +1039,71 @@ func file_proto_adminpb_inspection_proto_rawDescGZIP() []byte {
 	return file_proto_adminpb_inspection_proto_rawDescData
 }
 
-var file_proto_adminpb_inspection_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_proto_adminpb_inspection_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_proto_adminpb_inspection_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_proto_adminpb_inspection_proto_goTypes = []any{
-	(*AnnounceRequest)(nil),        // 0: hawser.adminpb.AnnounceRequest
-	(*AnnounceResponse)(nil),       // 1: hawser.adminpb.AnnounceResponse
-	(*MeasureRequest)(nil),         // 2: hawser.adminpb.MeasureRequest
-	(*MeasurePiece)(nil),           // 3: hawser.adminpb.MeasurePiece
-	(*MeasureEntry)(nil),           // 4: hawser.adminpb.MeasureEntry
-	(*MeasureResponse)(nil),        // 5: hawser.adminpb.MeasureResponse
-	(*SampleRequest)(nil),          // 6: hawser.adminpb.SampleRequest
-	(*SampleResponse)(nil),         // 7: hawser.adminpb.SampleResponse
-	(*ServerSample)(nil),           // 8: hawser.adminpb.ServerSample
-	(*HeatPeriod)(nil),             // 9: hawser.adminpb.HeatPeriod
-	(*PollRequest)(nil),            // 10: hawser.adminpb.PollRequest
-	(*PollResponse)(nil),           // 11: hawser.adminpb.PollResponse
-	(*ClusterEvent)(nil),           // 12: hawser.adminpb.ClusterEvent
-	(*UsageEntry)(nil),             // 13: hawser.adminpb.UsageEntry
-	(*UserConnectionsRequest)(nil), // 14: hawser.adminpb.UserConnectionsRequest
-	(*TopRequest)(nil),             // 15: hawser.adminpb.TopRequest
-	(*HeatMapRequest)(nil),         // 16: hawser.adminpb.HeatMapRequest
-	(*ListEventsRequest)(nil),      // 17: hawser.adminpb.ListEventsRequest
-	(*ServerAnswer)(nil),           // 18: hawser.adminpb.ServerAnswer
-	(*ServerConnections)(nil),      // 19: hawser.adminpb.ServerConnections
-	(*TopResponse)(nil),            // 20: hawser.adminpb.TopResponse
-	(*ListEventsResponse)(nil),     // 21: hawser.adminpb.ListEventsResponse
-	(*ServerTLS)(nil),              // 22: hawser.adminpb.ServerTLS
-	(*HeatMapColumn)(nil),          // 23: hawser.adminpb.HeatMapColumn
+	(SessionState)(0),              // 0: hawser.adminpb.SessionState
+	(*AnnounceRequest)(nil),        // 1: hawser.adminpb.AnnounceRequest
+	(*AnnounceResponse)(nil),       // 2: hawser.adminpb.AnnounceResponse
+	(*MeasureRequest)(nil),         // 3: hawser.adminpb.MeasureRequest
+	(*MeasurePiece)(nil),           // 4: hawser.adminpb.MeasurePiece
+	(*MeasureEntry)(nil),           // 5: hawser.adminpb.MeasureEntry
+	(*MeasureResponse)(nil),        // 6: hawser.adminpb.MeasureResponse
+	(*SampleRequest)(nil),          // 7: hawser.adminpb.SampleRequest
+	(*SessionCheck)(nil),           // 8: hawser.adminpb.SessionCheck
+	(*SampleResponse)(nil),         // 9: hawser.adminpb.SampleResponse
+	(*ServerSample)(nil),           // 10: hawser.adminpb.ServerSample
+	(*HeatPeriod)(nil),             // 11: hawser.adminpb.HeatPeriod
+	(*PollRequest)(nil),            // 12: hawser.adminpb.PollRequest
+	(*PollResponse)(nil),           // 13: hawser.adminpb.PollResponse
+	(*ClusterEvent)(nil),           // 14: hawser.adminpb.ClusterEvent
+	(*UsageEntry)(nil),             // 15: hawser.adminpb.UsageEntry
+	(*UserConnectionsRequest)(nil), // 16: hawser.adminpb.UserConnectionsRequest
+	(*TopRequest)(nil),             // 17: hawser.adminpb.TopRequest
+	(*HeatMapRequest)(nil),         // 18: hawser.adminpb.HeatMapRequest
+	(*ListEventsRequest)(nil),      // 19: hawser.adminpb.ListEventsRequest
+	(*ServerAnswer)(nil),           // 20: hawser.adminpb.ServerAnswer
+	(*ServerConnections)(nil),      // 21: hawser.adminpb.ServerConnections
+	(*TopResponse)(nil),            // 22: hawser.adminpb.TopResponse
+	(*ListEventsResponse)(nil),     // 23: hawser.adminpb.ListEventsResponse
+	(*ServerTLS)(nil),              // 24: hawser.adminpb.ServerTLS
+	(*HeatMapColumn)(nil),          // 25: hawser.adminpb.HeatMapColumn
 }
 var file_proto_adminpb_inspection_proto_depIdxs = []int32{
-	12, // 0: hawser.adminpb.AnnounceRequest.event:type_name -> hawser.adminpb.ClusterEvent
-	3,  // 1: hawser.adminpb.MeasureRequest.pieces:type_name -> hawser.adminpb.MeasurePiece
-	4,  // 2: hawser.adminpb.MeasureRequest.entries:type_name -> hawser.adminpb.MeasureEntry
-	13, // 3: hawser.adminpb.MeasureResponse.entries:type_name -> hawser.adminpb.UsageEntry
-	13, // 4: hawser.adminpb.MeasureResponse.large:type_name -> hawser.adminpb.UsageEntry
-	14, // 5: hawser.adminpb.SampleRequest.connections:type_name -> hawser.adminpb.UserConnectionsRequest
-	15, // 6: hawser.adminpb.SampleRequest.top:type_name -> hawser.adminpb.TopRequest
-	16, // 7: hawser.adminpb.SampleRequest.heat_map:type_name -> hawser.adminpb.HeatMapRequest
-	17, // 8: hawser.adminpb.SampleRequest.events:type_name -> hawser.adminpb.ListEventsRequest
-	8,  // 9: hawser.adminpb.SampleResponse.servers:type_name -> hawser.adminpb.ServerSample
-	18, // 10: hawser.adminpb.ServerSample.server:type_name -> hawser.adminpb.ServerAnswer
-	19, // 11: hawser.adminpb.ServerSample.connections:type_name -> hawser.adminpb.ServerConnections
-	20, // 12: hawser.adminpb.ServerSample.top:type_name -> hawser.adminpb.TopResponse
-	9,  // 13: hawser.adminpb.ServerSample.periods:type_name -> hawser.adminpb.HeatPeriod
-	21, // 14: hawser.adminpb.ServerSample.events:type_name -> hawser.adminpb.ListEventsResponse
-	22, // 15: hawser.adminpb.ServerSample.tls:type_name -> hawser.adminpb.ServerTLS
-	23, // 16: hawser.adminpb.HeatPeriod.rates:type_name -> hawser.adminpb.HeatMapColumn
-	8,  // 17: hawser.adminpb.PollRequest.sample:type_name -> hawser.adminpb.ServerSample
-	6,  // 18: hawser.adminpb.PollResponse.request:type_name -> hawser.adminpb.SampleRequest
-	2,  // 19: hawser.adminpb.Inspection.Measure:input_type -> hawser.adminpb.MeasureRequest
-	6,  // 20: hawser.adminpb.Inspection.Sample:input_type -> hawser.adminpb.SampleRequest
-	10, // 21: hawser.adminpb.Inspection.Poll:input_type -> hawser.adminpb.PollRequest
-	0,  // 22: hawser.adminpb.Inspection.Announce:input_type -> hawser.adminpb.AnnounceRequest
-	5,  // 23: hawser.adminpb.Inspection.Measure:output_type -> hawser.adminpb.MeasureResponse
-	7,  // 24: hawser.adminpb.Inspection.Sample:output_type -> hawser.adminpb.SampleResponse
-	11, // 25: hawser.adminpb.Inspection.Poll:output_type -> hawser.adminpb.PollResponse
-	1,  // 26: hawser.adminpb.Inspection.Announce:output_type -> hawser.adminpb.AnnounceResponse
-	23, // [23:27] is the sub-list for method output_type
-	19, // [19:23] is the sub-list for method input_type
-	19, // [19:19] is the sub-list for extension type_name
-	19, // [19:19] is the sub-list for extension extendee
-	0,  // [0:19] is the sub-list for field type_name
+	14, // 0: hawser.adminpb.AnnounceRequest.event:type_name -> hawser.adminpb.ClusterEvent
+	4,  // 1: hawser.adminpb.MeasureRequest.pieces:type_name -> hawser.adminpb.MeasurePiece
+	5,  // 2: hawser.adminpb.MeasureRequest.entries:type_name -> hawser.adminpb.MeasureEntry
+	15, // 3: hawser.adminpb.MeasureResponse.entries:type_name -> hawser.adminpb.UsageEntry
+	15, // 4: hawser.adminpb.MeasureResponse.large:type_name -> hawser.adminpb.UsageEntry
+	16, // 5: hawser.adminpb.SampleRequest.connections:type_name -> hawser.adminpb.UserConnectionsRequest
+	8,  // 6: hawser.adminpb.SampleRequest.check_session:type_name -> hawser.adminpb.SessionCheck
+	17, // 7: hawser.adminpb.SampleRequest.top:type_name -> hawser.adminpb.TopRequest
+	18, // 8: hawser.adminpb.SampleRequest.heat_map:type_name -> hawser.adminpb.HeatMapRequest
+	19, // 9: hawser.adminpb.SampleRequest.events:type_name -> hawser.adminpb.ListEventsRequest
+	10, // 10: hawser.adminpb.SampleResponse.servers:type_name -> hawser.adminpb.ServerSample
+	20, // 11: hawser.adminpb.ServerSample.server:type_name -> hawser.adminpb.ServerAnswer
+	21, // 12: hawser.adminpb.ServerSample.connections:type_name -> hawser.adminpb.ServerConnections
+	0,  // 13: hawser.adminpb.ServerSample.session:type_name -> hawser.adminpb.SessionState
+	22, // 14: hawser.adminpb.ServerSample.top:type_name -> hawser.adminpb.TopResponse
+	11, // 15: hawser.adminpb.ServerSample.periods:type_name -> hawser.adminpb.HeatPeriod
+	23, // 16: hawser.adminpb.ServerSample.events:type_name -> hawser.adminpb.ListEventsResponse
+	24, // 17: hawser.adminpb.ServerSample.tls:type_name -> hawser.adminpb.ServerTLS
+	25, // 18: hawser.adminpb.HeatPeriod.rates:type_name -> hawser.adminpb.HeatMapColumn
+	10, // 19: hawser.adminpb.PollRequest.sample:type_name -> hawser.adminpb.ServerSample
+	7,  // 20: hawser.adminpb.PollResponse.request:type_name -> hawser.adminpb.SampleRequest
+	3,  // 21: hawser.adminpb.Inspection.Measure:input_type -> hawser.adminpb.MeasureRequest
+	7,  // 22: hawser.adminpb.Inspection.Sample:input_type -> hawser.adminpb.SampleRequest
+	12, // 23: hawser.adminpb.Inspection.Poll:input_type -> hawser.adminpb.PollRequest
+	1,  // 24: hawser.adminpb.Inspection.Announce:input_type -> hawser.adminpb.AnnounceRequest
+	6,  // 25: hawser.adminpb.Inspection.Measure:output_type -> hawser.adminpb.MeasureResponse
+	9,  // 26: hawser.adminpb.Inspection.Sample:output_type -> hawser.adminpb.SampleResponse
+	13, // 27: hawser.adminpb.Inspection.Poll:output_type -> hawser.adminpb.PollResponse
+	2,  // 28: hawser.adminpb.Inspection.Announce:output_type -> hawser.adminpb.AnnounceResponse
+	25, // [25:29] is the sub-list for method output_type
+	21, // [21:25] is the sub-list for method input_type
+	21, // [21:21] is the sub-list for extension type_name
+	21, // [21:21] is the sub-list for extension extendee
+	0,  // [0:21] is the sub-list for field type_name
 }
 
 func init() { file_proto_adminpb_inspection_proto_init() }
@@ -972,13 +1120,14 @@ func file_proto_adminpb_inspection_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_adminpb_inspection_proto_rawDesc), len(file_proto_adminpb_inspection_proto_rawDesc)),
-			NumEnums:      0,
-			NumMessages:   12,
+			NumEnums:      1,
+			NumMessages:   13,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
 		GoTypes:           file_proto_adminpb_inspection_proto_goTypes,
 		DependencyIndexes: file_proto_adminpb_inspection_proto_depIdxs,
+		EnumInfos:         file_proto_adminpb_inspection_proto_enumTypes,
 		MessageInfos:      file_proto_adminpb_inspection_proto_msgTypes,
 	}.Build()
 	File_proto_adminpb_inspection_proto = out.File

@@ -102,8 +102,10 @@ type ServerAnswer struct {
 	ClientUrls []string `protobuf:"bytes,8,rep,name=client_urls,json=clientUrls,proto3" json:"client_urls,omitempty"`
 	// connections counts those of its clients. lag_revisions is how far its newest revision is behind that of the
 	// server which has asked. Both are absent unless it has answered, and in releases up to 0.9.0.
-	Connections   *uint64 `protobuf:"varint,9,opt,name=connections,proto3,oneof" json:"connections,omitempty"`
-	LagRevisions  *uint64 `protobuf:"varint,10,opt,name=lag_revisions,json=lagRevisions,proto3,oneof" json:"lag_revisions,omitempty"`
+	Connections  *uint64 `protobuf:"varint,9,opt,name=connections,proto3,oneof" json:"connections,omitempty"`
+	LagRevisions *uint64 `protobuf:"varint,10,opt,name=lag_revisions,json=lagRevisions,proto3,oneof" json:"lag_revisions,omitempty"`
+	// lapsed comes with an error: no member has heard from it for so long that it serves nobody until it has caught up.
+	Lapsed        bool `protobuf:"varint,11,opt,name=lapsed,proto3" json:"lapsed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -206,6 +208,13 @@ func (x *ServerAnswer) GetLagRevisions() uint64 {
 		return *x.LagRevisions
 	}
 	return 0
+}
+
+func (x *ServerAnswer) GetLapsed() bool {
+	if x != nil {
+		return x.Lapsed
+	}
+	return false
 }
 
 // Calls are those that have ended, whatever their keys. They are counted, not sampled. Releases up to 0.7.0 send none.
@@ -1361,7 +1370,7 @@ var File_proto_adminpb_stats_proto protoreflect.FileDescriptor
 
 const file_proto_adminpb_stats_proto_rawDesc = "" +
 	"\n" +
-	"\x19proto/adminpb/stats.proto\x12\x0ehawser.adminpb\x1a\x19proto/adminpb/quota.proto\x1a\x1aproto/adminpb/tenant.proto\"\xd3\x02\n" +
+	"\x19proto/adminpb/stats.proto\x12\x0ehawser.adminpb\x1a\x19proto/adminpb/quota.proto\x1a\x1aproto/adminpb/tenant.proto\"\xeb\x02\n" +
 	"\fServerAnswer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
@@ -1374,7 +1383,8 @@ const file_proto_adminpb_stats_proto_rawDesc = "" +
 	"clientUrls\x12%\n" +
 	"\vconnections\x18\t \x01(\x04H\x00R\vconnections\x88\x01\x01\x12(\n" +
 	"\rlag_revisions\x18\n" +
-	" \x01(\x04H\x01R\flagRevisions\x88\x01\x01B\x0e\n" +
+	" \x01(\x04H\x01R\flagRevisions\x88\x01\x01\x12\x16\n" +
+	"\x06lapsed\x18\v \x01(\bR\x06lapsedB\x0e\n" +
 	"\f_connectionsB\x10\n" +
 	"\x0e_lag_revisions\"\x9e\x01\n" +
 	"\x05Calls\x12/\n" +

@@ -29,8 +29,10 @@ type DescribeMemberRequest struct {
 	KnownRevocations map[string]string `protobuf:"bytes,3,rep,name=known_revocations,json=knownRevocations,proto3" json:"known_revocations,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// endings_within_ms asks for the endings of that last time.
 	EndingsWithinMs uint64 `protobuf:"varint,4,opt,name=endings_within_ms,json=endingsWithinMs,proto3" json:"endings_within_ms,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// proxy_id is 0 until the proxy has one.
+	ProxyId       uint64 `protobuf:"varint,5,opt,name=proxy_id,json=proxyId,proto3" json:"proxy_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DescribeMemberRequest) Reset() {
@@ -73,6 +75,13 @@ func (x *DescribeMemberRequest) GetKnownRevocations() map[string]string {
 func (x *DescribeMemberRequest) GetEndingsWithinMs() uint64 {
 	if x != nil {
 		return x.EndingsWithinMs
+	}
+	return 0
+}
+
+func (x *DescribeMemberRequest) GetProxyId() uint64 {
+	if x != nil {
+		return x.ProxyId
 	}
 	return 0
 }
@@ -130,11 +139,10 @@ func (x *Revocations) GetDigest() string {
 	return ""
 }
 
-// Ending is a sign-out or a disconnect, which every server must carry out once. It has either session or user.
+// Ending is the disconnect of a user, which every server must carry out once.
 type Ending struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
-	Session       string                 `protobuf:"bytes,2,opt,name=session,proto3" json:"session,omitempty"`
 	User          string                 `protobuf:"bytes,3,opt,name=user,proto3" json:"user,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -177,13 +185,6 @@ func (x *Ending) GetId() uint64 {
 	return 0
 }
 
-func (x *Ending) GetSession() string {
-	if x != nil {
-		return x.Session
-	}
-	return ""
-}
-
 func (x *Ending) GetUser() string {
 	if x != nil {
 		return x.User
@@ -219,11 +220,10 @@ type MemberDescription struct {
 	Encrypts bool `protobuf:"varint,15,opt,name=encrypts,proto3" json:"encrypts,omitempty"`
 	// The member serves nobody until it has turned authentication on.
 	AwaitsLogins bool `protobuf:"varint,16,opt,name=awaits_logins,json=awaitsLogins,proto3" json:"awaits_logins,omitempty"`
-	// endings are those that were asked for. The member knows of none that is older than endings_known_ms.
-	Endings        []*Ending `protobuf:"bytes,17,rep,name=endings,proto3" json:"endings,omitempty"`
-	EndingsKnownMs uint64    `protobuf:"varint,18,opt,name=endings_known_ms,json=endingsKnownMs,proto3" json:"endings_known_ms,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// endings are those that were asked for.
+	Endings       []*Ending `protobuf:"bytes,17,rep,name=endings,proto3" json:"endings,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *MemberDescription) Reset() {
@@ -361,13 +361,6 @@ func (x *MemberDescription) GetEndings() []*Ending {
 	return nil
 }
 
-func (x *MemberDescription) GetEndingsKnownMs() uint64 {
-	if x != nil {
-		return x.EndingsKnownMs
-	}
-	return 0
-}
-
 type ProxySnapshotRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId uint64                 `protobuf:"varint,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
@@ -496,20 +489,20 @@ var File_proto_placementpb_proxies_proto protoreflect.FileDescriptor
 
 const file_proto_placementpb_proxies_proto_rawDesc = "" +
 	"\n" +
-	"\x1fproto/placementpb/proxies.proto\x12\x12hawser.placementpb\x1a!proto/placementpb/placement.proto\"\x82\x02\n" +
+	"\x1fproto/placementpb/proxies.proto\x12\x12hawser.placementpb\x1a!proto/placementpb/placement.proto\"\x9d\x02\n" +
 	"\x15DescribeMemberRequest\x12l\n" +
 	"\x11known_revocations\x18\x03 \x03(\v2?.hawser.placementpb.DescribeMemberRequest.KnownRevocationsEntryR\x10knownRevocations\x12*\n" +
-	"\x11endings_within_ms\x18\x04 \x01(\x04R\x0fendingsWithinMs\x1aC\n" +
+	"\x11endings_within_ms\x18\x04 \x01(\x04R\x0fendingsWithinMs\x12\x19\n" +
+	"\bproxy_id\x18\x05 \x01(\x04R\aproxyId\x1aC\n" +
 	"\x15KnownRevocationsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01J\x04\b\x01\x10\x02J\x04\b\x02\x10\x03\"?\n" +
 	"\vRevocations\x12\x18\n" +
 	"\aencoded\x18\x01 \x01(\fR\aencoded\x12\x16\n" +
-	"\x06digest\x18\x02 \x01(\tR\x06digest\"F\n" +
+	"\x06digest\x18\x02 \x01(\tR\x06digest\"2\n" +
 	"\x06Ending\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x18\n" +
-	"\asession\x18\x02 \x01(\tR\asession\x12\x12\n" +
-	"\x04user\x18\x03 \x01(\tR\x04user\"\xf8\x06\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
+	"\x04user\x18\x03 \x01(\tR\x04userJ\x04\b\x02\x10\x03\"\xd4\x06\n" +
 	"\x11MemberDescription\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x126\n" +
@@ -527,15 +520,14 @@ const file_proto_placementpb_proxies_proto_rawDesc = "" +
 	"\x06audits\x18\x0e \x01(\bR\x06audits\x12\x1a\n" +
 	"\bencrypts\x18\x0f \x01(\bR\bencrypts\x12#\n" +
 	"\rawaits_logins\x18\x10 \x01(\bR\fawaitsLogins\x124\n" +
-	"\aendings\x18\x11 \x03(\v2\x1a.hawser.placementpb.EndingR\aendings\x12(\n" +
-	"\x10endings_known_ms\x18\x12 \x01(\x04R\x0eendingsKnownMs\x1a_\n" +
+	"\aendings\x18\x11 \x03(\v2\x1a.hawser.placementpb.EndingR\aendings\x1a_\n" +
 	"\x10RevocationsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x125\n" +
 	"\x05value\x18\x02 \x01(\v2\x1f.hawser.placementpb.RevocationsR\x05value:\x028\x01\x1a;\n" +
 	"\rSettingsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01J\x04\b\n" +
-	"\x10\vJ\x04\b\v\x10\f\"n\n" +
+	"\x10\vJ\x04\b\v\x10\fJ\x04\b\x12\x10\x13\"n\n" +
 	"\x14ProxySnapshotRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x1f\n" +

@@ -33,7 +33,9 @@ type Proxy struct {
 	// client_urls are those that it advertises, if any.
 	ClientUrls []string `protobuf:"bytes,4,rep,name=client_urls,json=clientUrls,proto3" json:"client_urls,omitempty"`
 	// stopped: it has ended cleanly, so it has no clients.
-	Stopped       bool `protobuf:"varint,5,opt,name=stopped,proto3" json:"stopped,omitempty"`
+	Stopped bool `protobuf:"varint,5,opt,name=stopped,proto3" json:"stopped,omitempty"`
+	// lapse_ms is how long it serves after it has asked for its last briefing.
+	LapseMs       uint64 `protobuf:"varint,6,opt,name=lapse_ms,json=lapseMs,proto3" json:"lapse_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -103,6 +105,13 @@ func (x *Proxy) GetStopped() bool {
 	return false
 }
 
+func (x *Proxy) GetLapseMs() uint64 {
+	if x != nil {
+		return x.LapseMs
+	}
+	return 0
+}
+
 // ProxyChange is a request, a command of the meta log and a part of a cut.
 type ProxyChange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -161,14 +170,15 @@ var File_proto_placementpb_proxylist_proto protoreflect.FileDescriptor
 
 const file_proto_placementpb_proxylist_proto_rawDesc = "" +
 	"\n" +
-	"!proto/placementpb/proxylist.proto\x12\x12hawser.placementpb\"\x80\x01\n" +
+	"!proto/placementpb/proxylist.proto\x12\x12hawser.placementpb\"\x9b\x01\n" +
 	"\x05Proxy\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
 	"\arelease\x18\x03 \x01(\tR\arelease\x12\x1f\n" +
 	"\vclient_urls\x18\x04 \x03(\tR\n" +
 	"clientUrls\x12\x18\n" +
-	"\astopped\x18\x05 \x01(\bR\astopped\"R\n" +
+	"\astopped\x18\x05 \x01(\bR\astopped\x12\x19\n" +
+	"\blapse_ms\x18\x06 \x01(\x04R\alapseMs\"R\n" +
 	"\vProxyChange\x12\x16\n" +
 	"\x06remove\x18\x01 \x03(\x04R\x06remove\x12+\n" +
 	"\x03set\x18\x02 \x03(\v2\x19.hawser.placementpb.ProxyR\x03setB/Z-github.com/hawser-kv/hawser/proto/placementpbb\x06proto3"

@@ -9,6 +9,8 @@ import (
 	"encoding/json"
 	"sync"
 	"time"
+
+	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
 // maxEndedSessions is how many are told apart. One more ends all.
@@ -82,9 +84,15 @@ func (s *Sessions) End(id string) {
 	s.ended[id] = true
 }
 
-// EndBefore ends the sessions that began before a time, on this server.
-func (s *Sessions) EndBefore(t time.Time) {
+// State returns what this server knows of a session.
+func (s *Sessions) State(c *adminpb.SessionCheck) adminpb.SessionState {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.since = max(s.since, t.UnixNano())
+	switch {
+	case s.ended[c.Id]:
+		return adminpb.SessionState_SESSION_STATE_ENDED
+	case c.BeganUnixNs < s.since:
+		return adminpb.SessionState_SESSION_STATE_TOO_OLD
+	}
+	return adminpb.SessionState_SESSION_STATE_OPEN
 }

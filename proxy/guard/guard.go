@@ -14,9 +14,9 @@ import (
 	"context"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/hawser-kv/hawser/internal/logging"
+	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proxy/auth"
 )
 
@@ -72,8 +72,10 @@ func (g *Guard) Count(err error) error {
 // EndSession ends a login of the console on this server.
 func (g *Guard) EndSession(id string) { g.Sessions.End(id) }
 
-// EndSessionsBefore ends those that began before a time.
-func (g *Guard) EndSessionsBefore(t time.Time) { g.Sessions.EndBefore(t) }
+// SessionState returns what this server knows of one.
+func (g *Guard) SessionState(c *adminpb.SessionCheck) adminpb.SessionState {
+	return g.Sessions.State(c)
+}
 
 // Collect exports the metrics of authentication.
 func (g *Guard) Collect(out logging.Samples) {

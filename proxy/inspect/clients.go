@@ -3,7 +3,6 @@ package inspect
 import (
 	"cmp"
 	"context"
-	"time"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
@@ -14,8 +13,8 @@ type Clients interface {
 	UserConnections(*adminpb.UserConnectionsRequest) *adminpb.ServerConnections
 	// EndSession ends a login of the console.
 	EndSession(id string)
-	// EndSessionsBefore ends those that began before a time.
-	EndSessionsBefore(time.Time)
+	// SessionState returns what this server knows of one.
+	SessionState(*adminpb.SessionCheck) adminpb.SessionState
 }
 
 // UserConnections lists a user's connections to all servers, and ends them if that is asked for.
@@ -39,15 +38,4 @@ func (x *Inspector) UserConnections(ctx context.Context, r *adminpb.UserConnecti
 		resp.Servers = append(resp.Servers, part)
 	}
 	return resp
-}
-
-// EndSession ends a login of the console on all servers, and returns the names of those that do not answer.
-func (x *Inspector) EndSession(ctx context.Context, id string) (missed []string) {
-	x.cfg.Clients.EndSession(id) // also if this server is no longer a member
-	for _, s := range x.gatherFromAll(ctx, &adminpb.SampleRequest{EndSession: id, EndingId: newEndingID()}) {
-		if s.Server.Error != "" {
-			missed = append(missed, s.Server.Name)
-		}
-	}
-	return missed
 }

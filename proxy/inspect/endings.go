@@ -13,13 +13,12 @@ import (
 // maxEndings is how many a server remembers.
 const maxEndings = 10_000
 
-// endings are the last sign-outs and disconnects that this server has carried out. A member tells them to its
+// endings are the last disconnects that this server has carried out. A member tells them to its
 // proxies, which may have missed some.
 type endings struct {
 	sync.Mutex
-	// log is in the order of time. It has all endings after since.
-	log   []loggedEnding
-	since time.Time
+	// log is in the order of time.
+	log []loggedEnding
 }
 
 type loggedEnding struct {
@@ -39,20 +38,16 @@ func (x *Inspector) end(e *placementpb.Ending) bool {
 			return false
 		}
 	}
-	if e.Session != "" {
-		x.cfg.Clients.EndSession(e.Session)
-	} else {
-		x.cfg.Clients.UserConnections(&adminpb.UserConnectionsRequest{User: e.User, Disconnect: true})
-	}
+	x.cfg.Clients.UserConnections(&adminpb.UserConnectionsRequest{User: e.User, Disconnect: true})
 	if len(l.log) == maxEndings {
-		l.since, l.log = l.log[0].at, l.log[1:]
+		l.log = l.log[1:]
 	}
 	l.log = append(l.log, loggedEnding{e, time.Now()})
 	return true
 }
 
-// Endings returns those of the last time, and for how long this server knows them all.
-func (x *Inspector) Endings(within time.Duration) (recent []*placementpb.Ending, known time.Duration) {
+// recentEndings returns those of the last time.
+func (x *Inspector) recentEndings(within time.Duration) (recent []*placementpb.Ending) {
 	l := &x.endings
 	l.Lock()
 	defer l.Unlock()
@@ -62,19 +57,13 @@ func (x *Inspector) Endings(within time.Duration) (recent []*placementpb.Ending,
 		}
 		recent = append(recent, e.Ending)
 	}
-	return recent, time.Since(l.since)
+	return recent
 }
 
-// CatchUp carries out those of a member's Endings that this proxy has missed, and reports whether one was a disconnect. If the
-// proxy has been absent for longer than the member knows, any older session may have been ended, and so all are.
-func (x *Inspector) CatchUp(recent []*placementpb.Ending, known, absent time.Duration) (disconnected bool) {
+// CatchUp carries out the endings of a briefing that this proxy has missed, and reports whether there were any.
+func (x *Inspector) CatchUp(recent []*placementpb.Ending) (disconnected bool) {
 	for _, e := range recent {
-		if x.end(e) && e.Session == "" {
-			disconnected = true
-		}
-	}
-	if absent > known {
-		x.cfg.Clients.EndSessionsBefore(time.Now().Add(-known))
+		disconnected = x.end(e) || disconnected
 	}
 	return disconnected
 }

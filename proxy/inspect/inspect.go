@@ -58,11 +58,12 @@ type Inspector struct {
 	cfg     Config
 	proxies proxies
 	endings endings
+	briefed briefed
 }
 
 // New returns an Inspector. Its samples are bounded in time only after Start.
 func New(cfg Config) *Inspector {
-	return &Inspector{cfg: cfg, Sampler: NewSampler(time.Now()), proxies: proxies{byID: map[uint64]*proxy{}}, endings: endings{since: time.Now()}}
+	return &Inspector{cfg: cfg, Sampler: NewSampler(time.Now()), proxies: proxies{byID: map[uint64]*proxy{}}, briefed: briefed{since: time.Now(), at: map[uint64]time.Time{}}}
 }
 
 // Start does the background work until the group stops.
@@ -73,6 +74,7 @@ func (x *Inspector) Start(g *background.Group) {
 	g.Every(time.Second, func(*background.Task) {
 		x.Sampler.Tick(time.Now())
 		x.proxies.list() // forgets those that are gone
+		x.forgetBriefings()
 	})
 }
 
@@ -206,7 +208,7 @@ func answerOf(m *placementpb.Node, err error) *adminpb.ServerAnswer {
 	return a
 }
 
-// sample returns this server's own traffic, events, TLS files or connections, or ends a session.
+// sample returns this server's own traffic, events, TLS files or connections, or ends or checks a session.
 func (x *Inspector) sample(r *adminpb.SampleRequest) *adminpb.ServerSample {
 	s := &adminpb.ServerSample{Server: &adminpb.ServerAnswer{Id: x.cfg.Meters.NodeID, Name: x.cfg.Name, Proxy: x.cfg.Standalone, Release: x.cfg.Release}}
 	if x.cfg.Standalone && r != nil {
@@ -216,9 +218,15 @@ func (x *Inspector) sample(r *adminpb.SampleRequest) *adminpb.ServerSample {
 	if c := r.GetConnections(); c != nil {
 		s.Connections = x.cfg.Clients.UserConnections(&adminpb.UserConnectionsRequest{User: c.User})
 	}
-	if r.GetEndSession() != "" || r.GetConnections().GetDisconnect() {
+	if r.GetConnections().GetDisconnect() {
 		id := cmp.Or(r.EndingId, newEndingID()) // Release 0.9.0 sends none.
-		x.end(&placementpb.Ending{Id: id, Session: r.EndSession, User: r.Connections.GetUser()})
+		x.end(&placementpb.Ending{Id: id, User: r.Connections.User})
+	}
+	if id := r.GetEndSession(); id != "" {
+		x.cfg.Clients.EndSession(id)
+	}
+	if session := r.GetCheckSession(); session != nil {
+		s.Session = x.cfg.Clients.SessionState(session)
 	}
 	if top := r.GetTop(); top != nil {
 		s.Top = x.Sampler.Top(top, time.Now())

@@ -27,6 +27,7 @@ func (x *Inspector) unreachedProxies(samples []*adminpb.ServerSample) (silent []
 		if !p.Stopped && !reached[p.Id] {
 			server := listedProxy(p)
 			server.Error = noAnswer
+			server.Lapsed = hasLapsed(p.Id, samples)
 			silent = append(silent, &adminpb.ServerSample{Server: server})
 		}
 	}
@@ -43,13 +44,14 @@ func withProxies(samples, proxies []*adminpb.ServerSample) []*adminpb.ServerSamp
 }
 
 // gatherFromAll is gather for a request that must reach every server. It repeats the request for up to answerTimeout while a
-// proxy polls no member, as after a member's restart.
+// proxy that has not lapsed polls no member, as after a member's restart.
 func (x *Inspector) gatherFromAll(ctx context.Context, r *adminpb.SampleRequest) []*adminpb.ServerSample {
 	began := time.Now()
 	for {
 		samples := x.gatherReached(ctx, r)
 		silent := x.unreachedProxies(samples)
-		if len(silent) == 0 || time.Since(began) >= answerTimeout || !background.Sleep(ctx, pollPause) {
+		mayServe := slices.ContainsFunc(silent, func(s *adminpb.ServerSample) bool { return !s.Server.Lapsed })
+		if !mayServe || time.Since(began) >= answerTimeout || !background.Sleep(ctx, pollPause) {
 			return withProxies(samples, silent)
 		}
 	}

@@ -112,7 +112,7 @@ func (x *Inspector) sampleWithProxies(ctx context.Context, r *adminpb.SampleRequ
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout/2)
 	defer cancel()
 	var proxies []*proxy
-	if r.Events == nil { // Proxies log no events.
+	if r.Events == nil && r.CheckSession == nil { // Only members answer these.
 		proxies = x.proxies.list()
 	}
 	samples := make([]*adminpb.ServerSample, 1+len(proxies))
@@ -121,6 +121,7 @@ func (x *Inspector) sampleWithProxies(ctx context.Context, r *adminpb.SampleRequ
 		asking.Go(func() { samples[1+i] = x.proxies.ask(ctx, one, r) })
 	}
 	samples[0] = x.sample(r)
+	samples[0].LapsedProxies = x.lapsedProxies() // after an ending, which every later briefing has
 	asking.Wait()
 	return &adminpb.SampleResponse{Servers: samples}
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
@@ -181,4 +182,43 @@ func TestClusterKnowsItsProxies(t *testing.T) {
 	wantEndpoints("p1")
 	c.terminate("px")
 	c.awaitOutput("cluster status", `Proxies:? +1 of 1 up`)
+}
+
+func TestProxyWithoutBriefingsServesNobodyAndBlocksNothing(t *testing.T) {
+	c := newCluster(t)
+	c.add("--set heartbeat-interval=50 --set election-timeout=500", "n1")
+	c.run("init p --proxy p1=" + c.addresses["p1"] + " --proxy p2=" + c.addresses["p2"])
+	c.startProxy("p1")
+	c.startProxy("p2")
+	client := c.asRoot("p1")
+	c.running["p2"].Kill()
+	c.wantFailure("cert check", "p2: does not answer")
+	c.awaitOutput("cert check", `(?s)Warning: proxy "p2" .* serves nobody.*in use at n1, p1\.`)
+	c.run("user connections nobody --disconnect", "cert rotate trust")
+
+	t.Log("a proxy that runs stops serving within that time, and resumes with the next briefing")
+	c.running["n1"].Kill()
+	memberList := func() error {
+		_, err := pb.NewClusterClient(client.ActiveConnection()).MemberList(deadline.Context(t), &pb.MemberListRequest{})
+		return err
+	}
+	c.await(func() string { return "the refusal of a call that needs no member" }, func() bool {
+		return strings.Contains(fmt.Sprint(memberList()), "no member answers this proxy")
+	})
+	c.start("n1")
+	c.await(func() string { return "the proxy's return" }, func() bool { return memberList() == nil })
+}
+
+func TestNodeRemoveRefusesANameOfBothAMemberAndAProxy(t *testing.T) {
+	c := newCluster(t)
+	c.add("", "n1", "n2", "n3")
+	c.run("cert issue px --hosts 127.0.0.1")
+	c.serve("px", c.bareProxy()+" --allow-less-protection --name n3")
+	c.awaitAccess("px", "p/operator/root", true)
+	c.terminate("px")
+	c.wantFailure("node remove n3 --allow-fewer-failures", "a member and a proxy have the name n3")
+	list, _ := c.try("node list")
+	c.run("node remove " + regexp.MustCompile(`\nn3 +(\w+) +stopped`).FindStringSubmatch(list)[1])
+	c.awaitOutput("cluster status", `Nodes:? +3 of 3 up`)
+	c.wantRevoked("p/n1/peer-ca.crl", false, c.leaf("p/n3/peer.crt"))
 }
