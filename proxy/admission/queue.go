@@ -7,6 +7,18 @@ import "container/list"
 type queue struct {
 	root   branch
 	length int
+	// newcomers counts the flows that have not been served yet.
+	newcomers int
+}
+
+// turnReads is how many small reads a flow's turn covers. Their responses then share the packets of one
+// connection, and so do the requests that follow them.
+const turnReads = 16
+
+// backlog is the tickets of a flow, and the number that it has been served.
+type backlog struct {
+	list.List
+	served int
 }
 
 // sender is a principal, for its requests of one pace.
@@ -26,7 +38,7 @@ type flowKey struct {
 }
 
 // branch is the root, a sender or a flow. Only those with waiting tickets exist. The value of a flow has its tickets.
-type branch = Flow[flowKey, list.List]
+type branch = Flow[flowKey, backlog]
 
 // head returns the ticket that the branch would serve next.
 func head(b *branch) *Ticket {
@@ -46,7 +58,7 @@ func (q *queue) first(mayGo func(sender) bool) *Ticket {
 	}
 	b := q.root.First()
 	if !mayGo(b.Key.sender) {
-		b = q.root.FirstOf(func(key flowKey, _ *list.List) bool { return mayGo(key.sender) })
+		b = q.root.FirstOf(func(key flowKey, _ *backlog) bool { return mayGo(key.sender) })
 	}
 	if b == nil {
 		return nil
@@ -57,6 +69,9 @@ func (q *queue) first(mayGo func(sender) bool) *Ticket {
 // push adds a ticket to its flow.
 func (q *queue) push(t *Ticket) {
 	t.flow = q.root.Child(flowKey{sender: t.sender()}).Child(flowKey{t.sender(), t.Client.Connection, t.large, t.Spared})
+	if t.flow.Value.Len() == 0 {
+		q.newcomers++
+	}
 	if t.resumed {
 		t.inFlow = t.flow.Value.PushFront(t)
 	} else {
@@ -66,17 +81,28 @@ func (q *queue) push(t *Ticket) {
 	reorder(t.flow)
 }
 
-// take removes the ticket that first has returned, and charges its cost to its flow and its sender.
+// take removes the ticket that first has returned, and charges its cost to its sender. Its flow keeps the turn for
+// several small reads, unless a newcomer would have to wait for them.
 func (q *queue) take(t *Ticket) {
-	for b := t.flow; b.Parent() != nil; b = b.Parent() {
-		b.Charge()
+	flow := &t.flow.Value
+	if flow.served++; flow.served == 1 {
+		q.newcomers--
 	}
+	isSmallRead := t.lane == Read && t.cost <= listCost
+	if !isSmallRead || q.newcomers > 0 || flow.served%turnReads == 0 {
+		t.flow.Charge()
+	}
+	t.flow.Parent().Charge()
 	q.remove(t)
 }
 
 // remove takes a ticket out of the queue, and ends its time limit.
 func (q *queue) remove(t *Ticket) {
-	t.flow.Value.Remove(t.inFlow)
+	flow := &t.flow.Value
+	flow.Remove(t.inFlow)
+	if flow.Len() == 0 && flow.served == 0 {
+		q.newcomers--
+	}
 	reorder(t.flow)
 	t.flow, t.inFlow = nil, nil
 	q.length--
