@@ -26,6 +26,8 @@ const (
 	budget = 110 * minute
 	// maxStolen is the part of the CPU that the host may take during a section.
 	maxStolen = 0.05
+	// A published section begins after a second in which minIdle of the CPU was idle, or fails after quietPatience.
+	minIdle, quietPatience = 0.9, minute
 )
 
 // session is a run of several sections with one binary.
@@ -157,8 +159,28 @@ func (s *session) undisturbed(ctx context.Context, c section, remaining time.Dur
 	return record, err
 }
 
-// record runs a section once.
+// awaitQuiet returns once no other work uses the machine.
+func awaitQuiet(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, quietPatience)
+	defer cancel()
+	return harness.Retry(ctx, 0, func() error {
+		before, errBefore := harness.ReadTicks()
+		time.Sleep(second)
+		after, errAfter := harness.ReadTicks()
+		if idle, _ := after.Since(before); idle < minIdle {
+			return errors.Join(errBefore, errAfter, fmt.Errorf("the machine is busy: only %.0f%% of its CPU is idle", 100*idle))
+		}
+		return nil
+	})
+}
+
+// record runs a section once. One that will be published must begin on a quiet machine.
 func (s *session) record(ctx context.Context, c section) (harness.Record, error) {
+	if filepath.Clean(s.out) == repository {
+		if err := awaitQuiet(ctx); err != nil {
+			return harness.Record{}, err
+		}
+	}
 	began := time.Now()
 	run := &harness.Run{Sizes: s.sizes(c), Hawser: s.hawser, Profiles: s.profiles}
 	stolen, err := s.stolenDuring(func() error { return c.runIn(ctx, s.dir, run) })

@@ -122,6 +122,18 @@ var sections = []section{
 		plan:  func(s harness.Sizes) time.Duration { return 30*second + times(s, 9, s.Time+second) },
 	},
 	{
+		name: "watches-proxied", run: watches.ThroughProxies,
+		full:  harness.Sizes{Rounds: 3, Keys: 10_000, Time: second / 2, Skip: []string{"One replays"}},
+		quick: harness.Sizes{Rounds: 1, Keys: 500, Time: second / 10},
+		plan:  func(s harness.Sizes) time.Duration { return 20*second + times(s, 4, s.Time+2*second) },
+	},
+	{
+		name: "import-export", run: transfer.ImportAndExport,
+		full:  harness.Sizes{Rounds: 3, Keys: 500_000, Settle: second},
+		quick: harness.Sizes{Rounds: 1, Keys: 5000},
+		plan:  func(s harness.Sizes) time.Duration { return times(s, 6, 15*second+s.Settle) },
+	},
+	{
 		name: "large-store", run: large.Store,
 		full:  harness.Sizes{Rounds: 3, Keys: 2_000_000, Settle: 2 * second},
 		quick: harness.Sizes{Rounds: 1, Keys: 10_000, Settle: second / 2},
@@ -139,7 +151,19 @@ var sections = []section{
 		full: harness.Sizes{Rounds: 3, Settle: 2 * second, Time: 10 * second, Period: 5 * second},
 	},
 	{
+		name: "beside-import", run: isolation.BesideAnImport, plan: planIsolation, quick: quickIsolation,
+		full: harness.Sizes{Rounds: 3, Keys: 1_000_000, Settle: 2 * second, Time: 20 * second},
+	},
+	{
 		name: "storm", run: isolation.BesideAStorm, plan: planIsolation, quick: quickIsolation,
+		full: harness.Sizes{Rounds: 3, Keys: 10_000, Settle: 2 * second, Time: 10 * second},
+	},
+	{
+		name: "storm-one-member", run: isolation.StormOnOneMember, plan: planIsolation, quick: quickIsolation,
+		full: harness.Sizes{Rounds: 3, Keys: 10_000, Settle: 2 * second, Time: 10 * second},
+	},
+	{
+		name: "storm-proxied", run: isolation.StormThroughAProxy, plan: planIsolation, quick: quickIsolation,
 		full: harness.Sizes{Rounds: 3, Keys: 10_000, Settle: 2 * second, Time: 10 * second},
 	},
 	{
@@ -197,30 +221,6 @@ var unpublished = []section{
 	{
 		name: "work-twenty-million", run: large.Work(1, 100), plan: planWork, ownCommand: onlyByName, quick: quickWork,
 		full: harness.Sizes{Rounds: 1, Keys: 20_000_000, Settle: 3 * second, Time: 10 * second},
-	},
-	{
-		name: "watches-proxied", run: watches.ThroughProxies, ownCommand: onlyByName,
-		full:  harness.Sizes{Rounds: 3, Keys: 10_000, Time: second / 2, Skip: []string{"One replays"}},
-		quick: harness.Sizes{Rounds: 1, Keys: 500, Time: second / 10},
-		plan:  func(s harness.Sizes) time.Duration { return 20*second + times(s, 4, s.Time+second) },
-	},
-	{
-		name: "storm-proxied", run: isolation.StormThroughAProxy, ownCommand: onlyByName, plan: planIsolation, quick: quickIsolation,
-		full: harness.Sizes{Rounds: 3, Keys: 10_000, Settle: 2 * second, Time: 10 * second},
-	},
-	{
-		name: "storm-one-member", run: isolation.StormOnOneMember, ownCommand: onlyByName, plan: planIsolation, quick: quickIsolation,
-		full: harness.Sizes{Rounds: 3, Keys: 10_000, Settle: 2 * second, Time: 10 * second},
-	},
-	{
-		name: "import-export", run: transfer.ImportAndExport, ownCommand: onlyByName,
-		full:  harness.Sizes{Rounds: 3, Keys: 1_000_000, Settle: 2 * second},
-		quick: harness.Sizes{Rounds: 1, Keys: 5000},
-		plan:  func(s harness.Sizes) time.Duration { return times(s, 8, 25*second+s.Settle) },
-	},
-	{
-		name: "beside-import", run: isolation.BesideAnImport, plan: planIsolation, ownCommand: onlyByName, quick: quickIsolation,
-		full: harness.Sizes{Rounds: 3, Keys: 1_000_000, Settle: 2 * second, Time: 20 * second},
 	},
 }
 

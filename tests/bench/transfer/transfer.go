@@ -72,7 +72,7 @@ func ImportAndExport(ctx context.Context, r *harness.Run) error {
 		return Command(ctx, r, c, "export", "--prefix", prefix, os.DevNull)
 	}}
 	txns := transactions(r.Keys)
-	loads := map[string][]way{harness.Etcd: {loading(txns, 16), loading(txns, 64), importing}, harness.Hawser: {importing}}
+	loads := map[string][]way{harness.Etcd: {loading(txns, 64), importing}, harness.Hawser: {importing}}
 	reads := map[string]way{harness.Etcd: streaming(r.Keys), harness.Hawser: exporting}
 	for _, members := range []int{1, 3} {
 		order := harness.Spec{Members: members}.Rivals()
