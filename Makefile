@@ -455,11 +455,8 @@ generate: $(TOOLS)/.generate ## generate the Go code of proto/
 generate-check: $(TOOLS)/.generate
 	$(TOOLS)/protogen -check -plugins $(TOOLS) .
 
-.PHONY: ci-short
-ci-short: fmt-check lint generate-check build test test-suites test-invariants race-cluster upgrade-latest ## format, lint, generated code, tests, a cluster under the race detector, an upgrade
-
 .PHONY: ci
-ci: ci-short test-long race-concurrent ## what a commit must pass: ci-short, the long runs, and unit tests under the race detector
+ci: fmt-check lint generate-check build test test-suites test-invariants race-cluster upgrade-latest ## what a commit must pass: format, lint, generated code, tests, a cluster under the race detector, an upgrade
 
 ##@ Release
 

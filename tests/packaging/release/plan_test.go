@@ -35,8 +35,8 @@ func TestPlanHasEverySuite(t *testing.T) {
 			}
 		}
 	}
-	for part := range strings.FieldsSeq(regexp.MustCompile(`\nci-short:(.*)##`).FindStringSubmatch(makefile)[1]) {
-		planned[part] = planned["ci-short"]
+	for part := range strings.FieldsSeq(regexp.MustCompile(`\nci:(.*)##`).FindStringSubmatch(makefile)[1]) {
+		planned[part] = planned["ci"]
 	}
 	for _, m := range regexp.MustCompile(`(?m)^([a-z0-9-]+):.*## `).FindAllStringSubmatch(makefile, -1) {
 		target := m[1]
