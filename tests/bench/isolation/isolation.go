@@ -128,6 +128,9 @@ func (o outcome) record(r *harness.Run, column string) {
 	rejected, failed = neighbours.Failed()
 	r.Count(column, "Rejected calls of the others", rejected)
 	r.Count(column, "Their other errors", failed)
+	if failed > 0 {
+		harness.Say("%s: %v", column, neighbours.Failures)
+	}
 	r.Show(column, "Peak memory of a node", o.peakMiB, harness.MiB)
 }
 
