@@ -20,7 +20,7 @@ var thresholds = []threshold{
 	{"mvcc", `MaxCompactionHashBytes +=`, "1 << 10"},
 	{"internal/scratch", `DefaultSortBytes +=`, "256 << 10"},
 	{"range/snapshot", `maxSortBytes +=`, "256 << 10"},
-	{"range/host", `maxChunkBytes +=`, "16 << 10"},
+	{"range/remote", `maxChunkBytes +=`, "16 << 10"},
 	{"range/stats", `cfg.BucketBytes,`, "8 << 10"},
 	{"range/stats", `maxWindowBytes +=`, "32 << 10"},
 	{"range/stats", `maxSkips +=`, "200"},
