@@ -55,7 +55,7 @@ func discoveryTimeout(name, usage string, field *time.Duration, byDefault time.D
 }
 
 var errDefaultToken = errors.New("--join and --accept-joins need an --initial-cluster-token of your own: " +
-	"with the default, a stale address could lead a node into another cluster")
+	"with the default, a stale address could lead a node into another cluster (to start a proxy, run \"hawser proxy\")")
 
 // namesInitialCluster reports whether --initial-cluster is more than a default.
 func (c *Config) namesInitialCluster() bool {
