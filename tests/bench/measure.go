@@ -165,7 +165,9 @@ func awaitQuiet(ctx context.Context) error {
 	defer cancel()
 	return harness.Retry(ctx, 0, func() error {
 		before, errBefore := harness.ReadTicks()
-		time.Sleep(second)
+		if err := harness.Pause(ctx, second); err != nil {
+			return fmt.Errorf("the machine has stayed busy: %w", err)
+		}
 		after, errAfter := harness.ReadTicks()
 		if idle, _ := after.Since(before); idle < minIdle {
 			return errors.Join(errBefore, errAfter, fmt.Errorf("the machine is busy: only %.0f%% of its CPU is idle", 100*idle))
