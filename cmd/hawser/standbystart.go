@@ -135,7 +135,7 @@ Repeat the command, with all its flags, to change them or --forward, or to resum
 
 // awaitCatchUp also waits while the phase is FOLLOWING, because a follower that resumes may yet find
 // that it must load again, or halt. A load brings the source's users, so if the command is rejected
-// meanwhile, it goes on as the source's user.
+// meanwhile, it goes on as the source's user. It gives up after failures only if the revision has stopped advancing.
 func (s *standby) awaitCatchUp(ctx context.Context, source *adminpb.FollowSource) error {
 	what := "following, which replaces the users,"
 	if s.isTenant {
@@ -143,8 +143,12 @@ func (s *standby) awaitCatchUp(ctx context.Context, source *adminpb.FollowSource
 	}
 	target := s.status.SourceRevision
 	var failing time.Time
+	var reached int64
 	var lasting error
 	done := func(st followStatus) bool {
+		if st.Revision > reached {
+			reached, failing = st.Revision, time.Time{}
+		}
 		// A load that is repeated hides the error for a while, and one under way may cure it.
 		retrying := st.Error != "" && (st.Load == nil || st.Load.Stage == "waiting") &&
 			(st.Phase == adminpb.FollowPhase_FOLLOW_PHASE_FOLLOWING || st.Phase == adminpb.FollowPhase_FOLLOW_PHASE_LOADING)
