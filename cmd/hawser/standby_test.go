@@ -129,7 +129,7 @@ func TestFollowCommandsReportEachOutcome(t *testing.T) {
 		{start + "--wait --retry-for 1ms", []any{loading, `phase: FOLLOW_PHASE_LOADING error: "full"`, loading, `phase: FOLLOW_PHASE_LOADING error: "full" load {stage: "waiting"}`},
 			exitPrecondition, "keeps failing: full"},
 		{start + "--wait --retry-for 1ms", []any{loading + `error: "compacted"`, loading + `error: "compacted"`, loading + `error: "compacted"`, following}, 0, "Following etcd"},
-		{start + "--wait --retry-for 1ms", []any{loading, `phase: FOLLOW_PHASE_LOADING error: "full" revision: 3`, `phase: FOLLOW_PHASE_LOADING error: "full" revision: 5`, following},
+		{start + "--wait --retry-for 1ms", []any{loading, `phase: FOLLOW_PHASE_LOADING error: "full" revision: 8`, `phase: FOLLOW_PHASE_LOADING error: "full" revision: 9`, following},
 			0, "Following etcd"},
 		{start + "--wait", []any{loading, rpctypes.ErrGRPCUserEmpty}, exitFailed, "replaces the users"},
 		{start + "--wait --source-user root:SECRET", []any{loading, rpctypes.ErrGRPCUserEmpty, following}, 0, "Following etcd"},
