@@ -38,7 +38,8 @@ func (p page) openPrefix(prefix string) {
 	p.tb.Helper()
 	button := fmt.Sprintf(`#usage td button[data-prefix=%q]`, base64.StdEncoding.EncodeToString([]byte(prefix)))
 	p.reloadPanels()
-	p.do(chromedp.Click(chromedp.CSS(button)))
+	// The button is found and clicked in one step, because a redraw may replace it.
+	p.await(fmt.Sprintf(`((b) => b !== null && (b.focus(), b.click(), true))(document.querySelector(%q))`, button))
 	p.await(shows("#usage nav", prefix))
 }
 
