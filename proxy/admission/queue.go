@@ -85,7 +85,8 @@ func (q *queue) push(t *Ticket) {
 // several small reads, unless a newcomer would have to wait for them.
 func (q *queue) take(t *Ticket) {
 	flow := &t.flow.Value
-	if flow.served++; flow.served == 1 {
+	flow.served++
+	if flow.served == 1 {
 		q.newcomers--
 	}
 	isSmallRead := t.lane == Read && t.cost <= listCost

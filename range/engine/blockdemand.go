@@ -48,13 +48,18 @@ func (d *blockDemand) observe(now cacheReading, limit int64) {
 		return
 	}
 	seconds, misses := now.at.Sub(before.at).Seconds(), now.misses-before.misses
-	var growth int64
-	if read := min(now.diskBytes-before.diskBytes, misses*maxMissBytes); float64(read) < minDiskBytesPerSecond*seconds {
+	read := min(now.diskBytes-before.diskBytes, misses*maxMissBytes)
+	if float64(read) < minDiskBytesPerSecond*seconds {
 		d.streak = 0
-	} else if d.streak++; d.streak >= minStreak {
+	} else {
+		d.streak++
+	}
+	var growth int64
+	if d.streak >= minStreak {
 		growth = growthPerDiskByte * read
 	}
-	if pointMisses := min(misses, now.pointReads-before.pointReads); float64(pointMisses) >= minPointMissesPerSecond*seconds {
+	pointMisses := min(misses, now.pointReads-before.pointReads)
+	if float64(pointMisses) >= minPointMissesPerSecond*seconds {
 		growth = max(growth, pointMisses*maxMissBytes)
 	}
 	switch {
