@@ -32,7 +32,7 @@ const (
 
 // Pacer has the cycles of one server. It is safe for concurrent use. A nil Pacer holds nothing back.
 type Pacer struct {
-	// Alone is set on the only member of a cluster, whose queries are function calls.
+	// Alone is set on the only member of a cluster, which has no messages between members to save.
 	Alone atomic.Bool
 
 	// counter is the argument of Count, or nil.
@@ -74,16 +74,13 @@ func (p *Pacer) CycleLength() time.Duration {
 
 // QueryWindow returns how long a read may wait for others that can share its query.
 func (p *Pacer) QueryWindow() time.Duration {
-	if p == nil || p.Alone.Load() {
-		return 0
-	}
 	return p.CycleLength() / windowsPerCycle
 }
 
-// length returns 0 while the server has CPU to spare.
+// length returns 0 while the server has CPU to spare, or is alone.
 func (p *Pacer) length() time.Duration {
 	length := min(waitsPerCycle*p.monitor.CPUWait(), p.longest)
-	if length < shortestCycle {
+	if length < shortestCycle || p.Alone.Load() {
 		return 0
 	}
 	return length

@@ -106,11 +106,14 @@ func TestCycleLengthFollowsTheUsualWait(t *testing.T) {
 	}
 }
 
-func TestTheOnlyMemberSharesNoQueries(t *testing.T) {
+func TestTheOnlyMemberHasNoCyclesAndSharesNoQueries(t *testing.T) {
 	p := saturated(minPending)
 	shared := p.QueryWindow()
 	p.Alone.Store(true)
 	if alone := p.QueryWindow(); shared != longest/windowsPerCycle || alone != 0 {
 		t.Errorf("the window is %v, and %v on the only member", shared, alone)
+	}
+	if cycle := p.CycleLength(); cycle != 0 {
+		t.Errorf("the only member has cycles of %v", cycle)
 	}
 }
