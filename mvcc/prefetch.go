@@ -2,6 +2,7 @@ package mvcc
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -77,7 +78,7 @@ func (c *coldReads) add(key, rangeEnd []byte, value bool) {
 }
 
 // Prefetch brings keys, or their absence, into memory. All their versions at or below resolved must be applied and
-// committed. It reports no error: the evaluation meets it again.
+// committed. It reorders reads, and reports no error: the evaluation meets it again.
 func (s *Store) Prefetch(reads []ColdRead, resolved int64) {
 	p := prefetch{s, resolved, s.recent.cleared.Load()}
 	if len(reads) >= minGapReads {
@@ -86,6 +87,8 @@ func (s *Store) Prefetch(reads []ColdRead, resolved int64) {
 	if len(reads) == 0 {
 		return
 	}
+	// Neighbours share open SSTables. Before a seek to a higher key, Pebble would try some steps on every level.
+	slices.SortFunc(reads, func(a, b ColdRead) int { return cmp.Or(bytes.Compare(b.Key, a.Key), cmp.Compare(b.need, a.need)) })
 	_ = s.reader.withCursor(nil, nil, true, func(c *cursor) error {
 		for _, r := range reads {
 			found, err := c.seekVersion(r.Key, latestRevision, r.need)

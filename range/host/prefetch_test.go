@@ -68,7 +68,7 @@ func TestPrefetchLosesNoWrite(t *testing.T) {
 		g.Stop()
 		g.Wait()
 		r.Store.Stop() // it refuses what it has got
-		if answers.Load() != writes || r.Prefetched() != want || runtime.started != 1+prefetchers {
+		if answers.Load() != writes || r.Prefetched() != want || runtime.started > 1+prefetchers {
 			t.Errorf("early stop %v: %d of %d writes answered, %d prefetched, %d tasks", stopEarly, answers.Load(), writes, r.Prefetched(), runtime.started)
 		}
 	}
@@ -95,5 +95,37 @@ func TestPrefetchReusesAnIdleTask(t *testing.T) {
 	g.Wait()
 	if runtime.started != 2 {
 		t.Errorf("%d tasks for successive writes, want one beside the queue's own", runtime.started)
+	}
+}
+
+// A task that leaves jobs behind calls the next, so reads that wait for the disk overlap.
+func TestSlowReadsEachGetATaskAndFastOnesShare(t *testing.T) {
+	for readTime, atOnce := range map[time.Duration]int{time.Millisecond: 1, prefetchTurn / 4: 4, 0: maxSharedReads} {
+		r := newReceiver(t, descriptor(1, "", ""))
+		r.Wake(1)
+		r.run()
+		runtime := &gatedRuntime{gate: make(chan struct{})}
+		g := background.NewGroup(runtime)
+		r.StartPrefetch(g)
+		eventuallyTrue(t, "prefetching does not start", func() bool { return r.prefetch.group.Load() != nil })
+		r.prefetch.readTime.Store(int64(readTime))
+		for range 2 * prefetchers * maxSharedReads {
+			r.Write(1, 1, &mvcc.Request{Put: &pb.PutRequest{Key: []byte("cold")}}, func(*mvcc.Result, rangepb.WriteAnswer) {})
+		}
+		// The test takes the place of each task that is called, and never finishes its reads.
+		for called := 1; called <= prefetchers; called++ {
+			if tasks := runtime.started - 1; tasks != called {
+				t.Fatalf("reads of %v: %d tasks, want %d", readTime, tasks, called)
+			}
+			if jobs := r.takePrefetches(nil, new(background.Signal), true); len(jobs) != atOnce {
+				t.Fatalf("reads of %v: a task takes %d jobs, want %d", readTime, len(jobs), atOnce)
+			}
+		}
+		if tasks := runtime.started - 1; tasks != prefetchers {
+			t.Errorf("reads of %v: %d tasks, and at most %d are allowed", readTime, tasks, prefetchers)
+		}
+		g.Stop()
+		close(runtime.gate)
+		g.Wait()
 	}
 }
