@@ -173,7 +173,7 @@ func (c *cursor) readVersion(r *row, need detail) (err error) {
 	return err
 }
 
-// seekPastHead is SeekPrefixGE(c.seek) that reads the key's head row on the way.
+// seekPastHead is SeekPrefixGE(c.seek) that reads the key's head row on the way. The newest version is one step behind that row.
 func (c *cursor) seekPastHead() (ok bool, err error) {
 	c.prefix = append(append(c.prefix[:0], c.seek[:len(c.seek)-suffixLen]...), headSuffix[:]...)
 	if !c.it.SeekPrefixGE(c.prefix) {
@@ -183,7 +183,11 @@ func (c *cursor) seekPastHead() (ok bool, err error) {
 		if err := c.takeHint(); err != nil {
 			return false, err
 		}
-	} else if bytes.Compare(c.it.Key(), c.seek) >= 0 {
+		if c.hint.version <= maxHeadSteps && !c.it.Next() {
+			return false, nil
+		}
+	}
+	if bytes.Compare(c.it.Key(), c.seek) >= 0 {
 		return true, nil
 	}
 	return c.it.SeekPrefixGE(c.seek), nil

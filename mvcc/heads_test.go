@@ -226,3 +226,19 @@ func TestPrefetchedAbsenceEndsWithTheFirstVersion(t *testing.T) {
 	h.s.reader.db = db
 	must(t, err)
 }
+
+func TestALargeValueIsKeptOnceItIsReadAgain(t *testing.T) {
+	h, _ := coldHistory(t)
+	view, err := h.s.View(h.rev)
+	must(t, err)
+	defer func() { must(t, view.Close()) }()
+	key := []byte("k01")
+	for _, kept := range []bool{false, true, true} {
+		if kv, err := view.Get(key); err != nil || len(kv.GetValue()) != 4<<10 {
+			t.Fatalf("got %s, %v", show(kv), err)
+		}
+		if head, value := h.s.recent.has(key, withoutValue), h.s.recent.has(key, withValue); !head || value != kept {
+			t.Fatalf("the cache has the head: %v; the value: %v, want %v", head, value, kept)
+		}
+	}
+}

@@ -216,6 +216,15 @@ func (c *recent) offer(e recentEntry, readRev int64, cleared uint64) {
 	}
 }
 
+// offerRead is offer for what a client has read. Of a large row it first takes only the head, so a value is copied
+// in once it is read again.
+func (c *recent) offerRead(e recentEntry, readRev int64, cleared uint64) {
+	if len(e.row) >= LargeRowBytes && !c.has(e.key, withoutValue) {
+		e.row, e.partial = e.row[:recentHeadBytes], true
+	}
+	c.offer(e, readRev, cleared)
+}
+
 // clear forgets everything.
 func (c *recent) clear() {
 	// First, and offers look under the lock: none of before comes after.

@@ -168,7 +168,7 @@ func (n *StateView) seek(key []byte, need detail) (row, error) {
 		return b.gets.seekVersion(key, n.rev, need)
 	}
 	if r.modRevision != 0 && b.gets.row != nil { // or it is a tombstone that is pending
-		n.s.recent.offer(b.gets.entry(key, r), n.rev, b.cleared)
+		n.s.recent.offerRead(b.gets.entry(key, r), n.rev, b.cleared)
 	}
 	return r, err
 }
