@@ -2,6 +2,7 @@ package mvcc
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -156,6 +157,14 @@ func (o *Overlay) Applied(rev int64) {
 	if len(o.spans) > 0 {
 		o.spans = slices.DeleteFunc(o.spans, func(s overlaySpan) bool { return s.rev <= rev })
 	}
+}
+
+// EffectsAt returns the effects of a revision that is not applied, or nil.
+func (o *Overlay) EffectsAt(rev int64) []Effect {
+	if i, ok := sort.Find(len(o.queue), func(i int) int { return cmp.Compare(rev, o.queue[i].rev) }); ok {
+		return o.queue[i].effs
+	}
+	return nil
 }
 
 // Len returns the number of revisions that are not applied.

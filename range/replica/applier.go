@@ -26,6 +26,8 @@ type applier struct {
 	merges Merges
 	log    *zap.Logger
 	work   work
+	// own is what this replica has proposed as the leader, or nil. It only spares the decoding of values.
+	own *proposals
 
 	// staged is the state with everything that was applied into engine batches,
 	// committed or not; visible is the state that readers see.
@@ -93,7 +95,7 @@ func (a *applier) applyEntry(b *pebble.Batch, index, term uint64, data []byte) e
 	for {
 		c, ok, err := e.next()
 		if ok && (c.kind == commandWrite || c.kind == commandTxn) {
-			err = a.decodeEffects(&c)
+			err = a.decodeEffects(&c, term)
 		}
 		if err != nil {
 			return fmt.Errorf("%w: entry %d: %w", ErrCorrupt, index, err)

@@ -123,9 +123,18 @@ func (a *applier) loadDeposits() (err error) {
 	return err
 }
 
-// decodeEffects decodes what a command writes. A reference is resolved here, before its entry is applied:
+// decodeEffects decodes what a command of a term writes, unless this replica has evaluated it. A reference is resolved here, before its entry is applied:
 // the deposit was committed before its transaction was, so it is in an earlier entry.
-func (a *applier) decodeEffects(c *command) (err error) {
+func (a *applier) decodeEffects(c *command, term uint64) (err error) {
+	if c.kind == commandWrite && !a.staged.clipped {
+		if c.decoded = a.own.compressedPuts(term, c.revision); c.decoded != nil {
+			a.work.expect(mvcc.EffectsWeight(c.decoded))
+			if invariants.Enabled {
+				verifyOwnEffects(c.effects, c.decoded)
+			}
+			return nil
+		}
+	}
 	encoded := c.effects
 	if c.kind == commandTxn && deposit.IsReference(encoded) {
 		if c.deposit, err = a.deposits.Resolve(encoded); err != nil {

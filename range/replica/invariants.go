@@ -84,3 +84,12 @@ func verifyReference(encoded []byte, effects []mvcc.Effect) {
 		}
 	}
 }
+
+// verifyOwnEffects checks that the effects which a leader applies without decoding are those of its entry.
+func verifyOwnEffects(encoded []byte, own []mvcc.Effect) {
+	decoded, err := mvcc.DecodeEffects(encoded)
+	sameValue := func(a, b mvcc.Effect) bool { return bytes.Equal(a.Value, b.Value) }
+	if err != nil || !bytes.Equal(mvcc.AppendEffects(nil, own), encoded) || !slices.EqualFunc(own, decoded, sameValue) {
+		invariants.Failf("own effects: the leader applies %d effects that differ from the %d of its entry: %v", len(own), len(decoded), err)
+	}
+}

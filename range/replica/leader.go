@@ -95,6 +95,7 @@ func newLeader(env *Env, rangeID uint64, log *zap.Logger, group *raftgroup.Group
 		requests: newRequests(rangeID), election: e, hold: hold{throttle: throttle{pressure: env.Pressure}},
 		work: work{worker: env.Worker, rangeID: rangeID},
 	}
+	state.own = &l.proposals
 	l.progress = l.work.progress
 	return l
 }

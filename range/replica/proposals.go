@@ -155,6 +155,19 @@ func (p *proposals) layOver(c *proposed) {
 	}
 }
 
+// compressedPuts returns the effects that were proposed at a revision in a term, if decoding them would decompress values.
+// Otherwise it returns nil. So it does beside a delete, whose key may keep a scan's rows in memory.
+func (p *proposals) compressedPuts(term uint64, revision int64) []mvcc.Effect {
+	if p == nil || p.term != term {
+		return nil
+	}
+	effects := p.overlay.EffectsAt(revision)
+	if mvcc.SavedBytes(effects) == 0 || slices.ContainsFunc(effects, func(e mvcc.Effect) bool { return e.Tombstone }) {
+		return nil
+	}
+	return effects
+}
+
 // has reports that the log, uncommitted tail included, has a decided entry: a
 // transaction if its highest revision is not below it, a split or merge if its epoch is
 // past it (R3 c).
