@@ -83,7 +83,9 @@ func (r *Request) Spans() []Access {
 	case r.Range != nil:
 		return onlyAccess(r.Range.Key, r.Range.RangeEnd, false)
 	case r.Txn != nil:
-		return appendTxnAccess(make([]Access, 0, countAccesses(r.Txn)), r.Txn)
+		list := accessList{spans: make([]Access, 0, countAccesses(r.Txn))}
+		list.addTxn(r.Txn)
+		return list.spans
 	}
 	return nil
 }
@@ -106,7 +108,9 @@ func onlyAccess(key, rangeEnd []byte, write bool) []Access {
 	const room = 72
 	n := len(key)
 	if len(rangeEnd) > 0 || n >= room {
-		return appendAccess(nil, key, rangeEnd, write)
+		var list accessList
+		list.add(key, rangeEnd, write)
+		return list.spans
 	}
 	one := new(struct {
 		spans [1]Access
@@ -117,39 +121,71 @@ func onlyAccess(key, rangeEnd []byte, write bool) []Access {
 	return one.spans[:]
 }
 
-func appendTxnAccess(spans []Access, txn *pb.TxnRequest) []Access {
+// accessList collects the spans of a request. The bounds of its single keys share a few allocations.
+type accessList struct {
+	spans []Access
+	// room is unused memory for bounds.
+	room []byte
+}
+
+// maxBoundsBytes limits an allocation for the bounds of several keys.
+const maxBoundsBytes = 4 << 10
+
+func (l *accessList) addTxn(txn *pb.TxnRequest) {
 	for _, c := range txn.GetCompare() {
-		spans = appendAccess(spans, c.GetKey(), c.GetRangeEnd(), false)
+		l.add(c.GetKey(), c.GetRangeEnd(), false)
 	}
 	for _, ops := range [2][]*pb.RequestOp{txn.GetSuccess(), txn.GetFailure()} {
 		for _, op := range ops {
 			switch o := op.GetRequest().(type) {
 			case *pb.RequestOp_RequestRange:
-				spans = appendAccess(spans, o.RequestRange.GetKey(), o.RequestRange.GetRangeEnd(), false)
+				l.add(o.RequestRange.GetKey(), o.RequestRange.GetRangeEnd(), false)
 			case *pb.RequestOp_RequestPut:
-				spans = appendAccess(spans, o.RequestPut.GetKey(), nil, true)
+				l.add(o.RequestPut.GetKey(), nil, true)
 			case *pb.RequestOp_RequestDeleteRange:
-				spans = appendAccess(spans, o.RequestDeleteRange.GetKey(), o.RequestDeleteRange.GetRangeEnd(), true)
+				l.add(o.RequestDeleteRange.GetKey(), o.RequestDeleteRange.GetRangeEnd(), true)
 			case *pb.RequestOp_RequestTxn:
-				spans = appendTxnAccess(spans, o.RequestTxn)
+				l.addTxn(o.RequestTxn)
 			}
 		}
 	}
-	return spans
 }
 
-// appendAccess adds the span of an operation. Successive ones of the same key share their bounds.
-func appendAccess(spans []Access, key, rangeEnd []byte, write bool) []Access {
-	if n := len(key); len(spans) > 0 && len(rangeEnd) == 0 {
-		if end := spans[len(spans)-1].End; IsOneKey(key, end) {
-			return append(spans, Access{end[:n:n], end, write})
+// add adds the span of an operation.
+func (l *accessList) add(key, rangeEnd []byte, write bool) {
+	if len(rangeEnd) > 0 {
+		if start, end := interval(key, rangeEnd); !emptyInterval(start, end) {
+			l.spans = append(l.spans, Access{start, end, write})
+			return
 		}
 	}
-	start, end := interval(key, rangeEnd)
-	if emptyInterval(start, end) {
-		start, end = interval(key, nil)
+	end := l.endOf(key)
+	l.spans = append(l.spans, Access{end[:len(key):len(key)], end, write})
+}
+
+// endOf returns a copy of a key with a zero appended. Successive operations on the same key share it.
+func (l *accessList) endOf(key []byte) []byte {
+	if last := len(l.spans) - 1; last >= 0 && IsOneKey(key, l.spans[last].End) {
+		return l.spans[last].End
 	}
-	return append(spans, Access{start, end, write})
+	size := len(key) + 1
+	if len(l.room) < size {
+		l.room = make([]byte, l.roomFor(size))
+	}
+	end := l.room[:size:size]
+	l.room = l.room[size:]
+	copy(end, key)
+	return end
+}
+
+// roomFor returns how much to allocate for a bound. The first key is often the only one. After it, the keys
+// that are left are likely of one size.
+func (l *accessList) roomFor(size int) int {
+	if len(l.spans) == 0 {
+		return size
+	}
+	left := cap(l.spans) - len(l.spans)
+	return max(min(left*size, maxBoundsBytes), size)
 }
 
 // IsReadOnly says whether the request can change nothing whatever the state is.

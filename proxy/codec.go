@@ -64,6 +64,9 @@ func (c *countingCodec) marshal(v any) (mem.BufferSlice, error) {
 
 // marshalUnattached encodes a message whose memory is not counted.
 func marshalUnattached(m proto.Message) (_ mem.BufferSlice, err error) {
+	if b, ok := wire.MarshalRepeated(m); ok {
+		return mem.BufferSlice{mem.SliceBuffer(b)}, nil
+	}
 	size, sized := proto.Size(m), proto.MarshalOptions{UseCachedSize: true}
 	if !mem.IsBelowBufferPoolingThreshold(size) {
 		pool := mem.DefaultBufferPool()

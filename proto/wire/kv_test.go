@@ -3,6 +3,7 @@ package wire
 import (
 	"bytes"
 	"math/rand/v2"
+	"strings"
 	"testing"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -154,5 +155,42 @@ func TestSharedMemoryCannotGrowInPlace(t *testing.T) {
 		if shared := put.Value[0] == 0; shared != want || shared && cap(put.Value) != size || string(put.Key) != "key" {
 			t.Errorf("value of %d bytes: shared %v, capacity %d, key %q", size, shared, cap(put.Value), put.Key)
 		}
+	}
+}
+
+func TestRepeatedAnswersAreEncodedAsProtobufDoes(t *testing.T) {
+	const put = `responses {response_put {header {revision: 7}}}`
+	group := `responses {response_txn {header {} succeeded: true ` + put + put + `}}`
+	r := rand.New(rand.NewPCG(1, 2))
+	for _, op := range []string{put, group} {
+		txn := parse(&pb.TxnResponse{}, `header {revision: 7 member_id: 1} succeeded: true `+strings.Repeat(op, minRepeated))
+		if got, ok := MarshalRepeated(txn); !ok || !bytes.Equal(got, encode(t, txn)) {
+			t.Fatalf("%v: got %x, %v", txn, got, ok)
+		}
+		for range 2000 {
+			changed := proto.Clone(txn).(*pb.TxnResponse)
+			alter(r, changed.ProtoReflect())
+			if got, ok := MarshalRepeated(changed); ok && !bytes.Equal(got, encode(t, changed)) {
+				t.Fatalf("%v: got %x", changed, got)
+			}
+		}
+	}
+}
+
+// alter changes one message within m: it gets an unknown field, loses a field, or gets random ones.
+func alter(r *rand.Rand, m protoreflect.Message) {
+	f := m.Descriptor().Fields().Get(r.IntN(m.Descriptor().Fields().Len()))
+	switch choice := r.IntN(12); {
+	case choice == 0:
+		m.SetUnknown([]byte{15 << 3, 1})
+	case choice == 1:
+		m.Clear(f)
+	case f.Message() == nil || !m.Has(f):
+		randomize(r, m, 1)
+	case f.IsList():
+		list := m.Mutable(f).List()
+		alter(r, list.Get(r.IntN(list.Len())).Message())
+	default:
+		alter(r, m.Mutable(f).Message())
 	}
 }

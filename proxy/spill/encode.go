@@ -138,8 +138,12 @@ func (e *encoder) rows(field protowire.Number, list ...*mvccpb.KeyValue) {
 	}
 }
 
+// row writes a key-value as a field. A large value stays in its own buffer.
 func (e *encoder) row(field protowire.Number, kv *mvccpb.KeyValue) {
-	size, shared := proto.Size(kv), len(kv.Value) >= SharedValueBytes
+	unknown := kv.ProtoReflect().GetUnknown()
+	size := bytesSize(kv.Key) + bytesSize(kv.Value) + len(unknown)
+	size += numberSize(kv.CreateRevision) + numberSize(kv.ModRevision) + numberSize(kv.Version) + numberSize(kv.Lease)
+	shared := len(kv.Value) >= SharedValueBytes
 	need := size + 2*protowire.SizeVarint(uint64(size))
 	if shared {
 		need -= len(kv.Value)
@@ -161,7 +165,7 @@ func (e *encoder) row(field protowire.Number, kv *mvccpb.KeyValue) {
 		e.bytes(valueField, kv.Value)
 	}
 	e.number(leaseField, kv.Lease)
-	e.chunk = append(e.chunk, kv.ProtoReflect().GetUnknown()...)
+	e.chunk = append(e.chunk, unknown...)
 }
 
 func (e *encoder) flush() {
@@ -181,4 +185,19 @@ func (e *encoder) number(field protowire.Number, n int64) {
 	if n != 0 {
 		e.chunk = protowire.AppendVarint(protowire.AppendTag(e.chunk, field, protowire.VarintType), uint64(n))
 	}
+}
+
+// bytesSize and numberSize return what bytes and number write for a field below 16.
+func bytesSize(b []byte) int {
+	if len(b) == 0 {
+		return 0
+	}
+	return 1 + protowire.SizeBytes(len(b))
+}
+
+func numberSize(n int64) int {
+	if n == 0 {
+		return 0
+	}
+	return 1 + protowire.SizeVarint(uint64(n))
 }
