@@ -35,7 +35,7 @@ var slipMutants = []mutant{
 	{
 		name: "shared-bounds-share-access", rule: "R4",
 		change: "An operation on the key of the one before it inherits its kind of access, so the put after a compare counts as a read.",
-		edits:  []edit{{"mvcc/request.go", "return append(spans, Access{end[:n:n], end, write})", "return append(spans, Access{end[:n:n], end, spans[len(spans)-1].Write})"}},
+		edits:  []edit{{"mvcc/request.go", "end := l.endOf(key)\n", "end := l.endOf(key)\nif last := len(l.spans) - 1; last >= 0 && IsOneKey(key, l.spans[last].End) {\nwrite = l.spans[last].Write\n}\n"}},
 	},
 	{
 		name: "layout-forgets-lag", rule: "R6",
