@@ -2,8 +2,6 @@ package backup
 
 import (
 	"bytes"
-	"errors"
-	"io"
 	"slices"
 	"strings"
 	"testing"
@@ -13,6 +11,7 @@ import (
 	"github.com/hawser-kv/hawser/backup/etcdfile"
 	"github.com/hawser-kv/hawser/internal/scratch"
 	"github.com/hawser-kv/hawser/placement/auth"
+	"github.com/hawser-kv/hawser/tests/support/etcddb"
 )
 
 // restoreAuth restores a file with root, and the given users and roles. The "~" of "name~"
@@ -20,19 +19,10 @@ import (
 func restoreAuth(t *testing.T, users []*authpb.User, roles ...*authpb.Role) (*auth.View, string) {
 	t.Helper()
 	space := scratch.Space{Dir: t.TempDir()}
-	w, err := etcdfile.NewWriter(space, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer w.Close()
 	users = append(users, &authpb.User{Name: []byte("root"), Roles: []string{"root"}})
-	err = w.Finish(&etcdfile.State{Compacted: -1, Auth: etcdfile.Auth{Enabled: true, Users: users, Roles: roles}})
-	content, readErr := io.ReadAll(io.NewSectionReader(w, 0, w.Size()))
-	if err = errors.Join(err, readErr); err != nil {
-		t.Fatal(err)
-	}
+	content := etcddb.Encode(t, &etcdfile.State{Compacted: -1, Auth: etcdfile.Auth{Enabled: true, Users: users, Roles: roles}})
 	content = bytes.ReplaceAll(content, []byte("name~"), []byte("name\xff"))
-	file, err := etcdfile.ReadOptions{}.NewReader(bytes.NewReader(content), w.Size())
+	file, err := etcdfile.ReadOptions{}.NewReader(bytes.NewReader(content), int64(len(content)))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -2,12 +2,12 @@ package backup
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/hawser-kv/hawser/backup/etcdfile"
 	"github.com/hawser-kv/hawser/internal/scratch"
@@ -19,57 +19,78 @@ import (
 	"github.com/hawser-kv/hawser/range/engine"
 )
 
-const (
-	// spaceCheckBytes is how much is written between two checks of the free space.
-	spaceCheckBytes = 4 << 20
-	// tableSyncBytes is how much of a table is handed to the disk at a time.
-	tableSyncBytes = 2 << 20
-)
-
 // Load cuts the versions into ranges, by size and at the boundaries of operators, rules and shares. It ingests those that the member
 // holds into a new engine, with their events, lease index and key counts. It builds tables in the engine's directory on fs. With
 // a nil store it only learns the ranges. After an error the engine must be discarded.
-func (r *Restore) Load(ctx context.Context, fs vfs.FS, e *engine.Engine, store *mvcc.Store) (err error) {
+func (r *Restore) Load(ctx context.Context, fs vfs.FS, e *engine.Engine, store *mvcc.Store) error {
 	l := &loader{
-		Restore: r, engine: e, store: store, retention: mvcc.Retention{Revision: r.Meta.Revision, Compacted: r.Meta.Compacted},
+		Restore: r, retention: mvcc.Retention{Revision: r.Meta.Revision, Compacted: r.Meta.Compacted},
 		leases: make(map[int64]*meta.RestoredLease, len(r.Meta.Leases)), kept: r.fixedBoundaries(),
+		current: new(mvcc.Version), newer: new(mvcc.Version),
 	}
 	for i := range r.Meta.Leases {
 		l.leases[r.Meta.Leases[i].ID] = &r.Meta.Leases[i]
 	}
-	if store != nil {
-		if err := store.SetForgotten(r.Meta.Compacted); err != nil {
+	if store == nil {
+		return l.addAll(ctx)
+	}
+	if err := store.SetForgotten(r.Meta.Compacted); err != nil {
+		return err
+	}
+	l.ingester = newIngester(fs, e, store, r.space)
+	defer l.ingester.close()
+	l.derived = scratch.NewSorter(r.space, scratch.DefaultSortBytes)
+	defer l.derived.Close()
+	l.deriver = store.NewDeriver()
+
+	events, derived := l.ingester.newTables("events"), l.ingester.newTables("derived")
+	events.Options.FilterPolicy = nil // Nothing looks for an event that is missing.
+	both, ctx := errgroup.WithContext(ctx)
+	if r.events != nil {
+		both.Go(func() error { return writeSorted(ctx, r.events, events) })
+	}
+	both.Go(func() error {
+		if err := e.Fault.Write(func() error { return l.addAll(ctx) }); err != nil {
 			return err
 		}
-		opts := e.Options.Clone()
-		opts.EnsureDefaults()
-		l.tables = engine.Tables{
-			FS: fs, Prefix: fs.PathJoin(e.Dir(), "ingest"), BytesPerSync: tableSyncBytes,
-			Options: opts.MakeWriterOptions(len(opts.Levels)-1, e.DB.TableFormat()),
-		}
-		l.derived = scratch.NewSorter(r.space, scratch.DefaultSortBytes)
-		l.deriver = store.NewDeriver()
-		l.outline.Create = l.createScratch
-		defer l.outline.Close()
-		defer func() { err = errors.Join(err, l.tables.CloseTable(), l.derived.Close()) }()
+		return writeSorted(ctx, l.derived, derived)
+	})
+	if err := both.Wait(); err != nil {
+		return err
 	}
-	err = r.eachSlice(ctx, Loading, func(slice *SortedVersions, step func(int) error) error {
-		return slice.rows.Each(func(key, row []byte) error { return cmp.Or(step(len(key)+len(row)), l.add(key, row)) })
+	if err := l.ingester.wait(); err != nil {
+		return err
+	}
+	for _, tables := range []*tableWriter{events, derived} {
+		if err := tables.Ingest(e.DB); err != nil {
+			return err
+		}
+	}
+	return r.storeThresholds(e.DB)
+}
+
+// addAll takes all versions, ends the last range and frees their scratch space.
+func (l *loader) addAll(ctx context.Context) error {
+	err := l.eachSlice(ctx, Loading, func(slice *SortedVersions, step func(int) error) error {
+		err := slice.rows.Each(func(key, row []byte) error {
+			if err := step(len(key) + len(row)); err != nil {
+				return err
+			}
+			return l.add(key, row)
+		})
+		if err != nil || l.ingester == nil {
+			return err
+		}
+		return l.ingester.wait() // The size of the next slice follows from the free space.
 	})
 	if err != nil {
 		return err
 	}
-	r.Boundaries = append(r.Boundaries, l.kept...)
-	if err := errors.Join(l.checkFollows(nil), l.endRange(nil), r.Close()); err != nil || store == nil {
+	l.Boundaries = append(l.Boundaries, l.kept...)
+	if err := errors.Join(l.checkFollows(nil), l.endRange(nil)); err != nil || l.versions == nil {
 		return err
 	}
-	if err := l.derived.Each(func(key, value []byte) error { return cmp.Or(ctx.Err(), l.set(key, value)) }); err != nil {
-		return err
-	}
-	if err := l.tables.Ingest(e.DB); err != nil {
-		return err
-	}
-	return r.storeThresholds(e.DB)
+	return l.versions.Close()
 }
 
 // loader takes version rows in the engine's order: by key, newest first.
@@ -79,7 +100,7 @@ type loader struct {
 	leases    map[int64]*meta.RestoredLease
 
 	// current is the row being added, and newer the row before it.
-	current, newer mvcc.Version
+	current, newer *mvcc.Version
 	// rangeStart is the last boundary that the size has called for, and rangeBytes the size since. Only
 	// those boundaries end an ingest, so the number of kept ones costs nothing.
 	rangeStart []byte
@@ -87,23 +108,17 @@ type loader struct {
 	// kept are the boundaries of operators, rules and shares that are above the current key.
 	kept [][]byte
 
-	engine *engine.Engine
-	// store and derived are nil if nothing is to be loaded.
-	store  *mvcc.Store
-	tables engine.Tables
-	// room is how much may be written before the free space is checked again.
-	room    int
-	derived *scratch.Sorter
-	deriver mvcc.Deriver
-	// outline is that of the current range.
-	outline mvcc.Outline
+	// ingester and derived are nil if nothing is to be loaded. derived gets the derived rows that are not among l.events.
+	ingester *ingester
+	derived  *scratch.Sorter
+	deriver  mvcc.Deriver
 	// warned is the last tenant that noteLostSource has warned of.
 	warned *placementpb.Tenant
 }
 
 // add takes the next row, and loads it if it stays and the member holds its key.
 func (l *loader) add(key, row []byte) error {
-	v := &l.current
+	v := l.current
 	if err := v.DecodeRow(key, row); err != nil {
 		return err
 	}
@@ -127,26 +142,18 @@ func (l *loader) add(key, row []byte) error {
 	}
 	l.rangeBytes += int64(len(v.Key)+valueBytes) + versionWeight
 	l.current, l.newer = l.newer, l.current
-	if l.store == nil || !held {
+	if l.ingester == nil || !held {
 		return nil
 	}
-	if err := l.deriver.Rows(key, row, l.addDerived); err != nil {
+	if l.events != nil && v.Revision > l.retention.Compacted {
+		err = l.deriver.RowsButEvent(v, key, row, l.addDerived)
+	} else {
+		err = l.deriver.Rows(key, row, l.addDerived)
+	}
+	if err != nil {
 		return err
 	}
-	l.outline.Add(key, row)
-	return l.set(key, row)
-}
-
-// set writes a row to the tables, as long as the disk has room.
-func (l *loader) set(key, value []byte) error {
-	if l.room <= 0 {
-		if err := l.space.Require(spaceCheckBytes); err != nil {
-			return err
-		}
-		l.room = spaceCheckBytes
-	}
-	l.room -= len(key) + len(value)
-	return l.tables.Set(key, value)
+	return l.ingester.addVersion(key, row)
 }
 
 // noteLostSource warns of a tenant that keeps source revisions, at its first imported version without one (R18).
@@ -165,8 +172,6 @@ func (l *loader) noteLostSource(v *mvcc.Version) {
 	}
 	l.Warnings = append(l.Warnings, warning)
 }
-
-func (l *loader) createScratch() (scratch.RunFile, error) { return l.space.Create() }
 
 // floorOf returns the revision at which a key is compacted.
 func (r *Restore) floorOf(key []byte) int64 {
@@ -187,7 +192,7 @@ func (l *loader) addDerived(key, value []byte) error {
 // checkFollows verifies that l.newer can follow older, which is nil if the key has no older
 // version. Key counts and compaction rely on this.
 func (l *loader) checkFollows(older *mvcc.Version) error {
-	v, wasLive := &l.newer, older != nil && !older.Tombstone
+	v, wasLive := l.newer, older != nil && !older.Tombstone
 	var ok bool
 	switch {
 	case len(v.Key) == 0, v.Revision <= l.floorOf(v.Key):
@@ -237,17 +242,10 @@ func (l *loader) beginKey(v *mvcc.Version) error {
 	return nil
 }
 
-// endRange ingests and counts the current range. end is nil for the end of the keyspace.
+// endRange has the current range ingested and counted. end is nil for the end of the keyspace.
 func (l *loader) endRange(end []byte) error {
-	if l.store == nil {
+	if l.ingester == nil {
 		return nil
 	}
-	l.room = 0 // The counts take space too.
-	if err := l.tables.Ingest(l.engine.DB); err != nil {
-		return err
-	}
-	versions := l.outline
-	defer versions.Close()
-	l.outline = mvcc.Outline{Create: l.createScratch}
-	return l.store.Loaded(l.rangeStart, end, &versions)
+	return l.ingester.endRange(l.rangeStart, end)
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -65,9 +66,12 @@ type RestoreOptions struct {
 	// AllowCorruptData accepts a snapshot of an etcd that had a CORRUPT alarm.
 	AllowCorruptData bool
 	// Divide, unless nil, makes it the restore of one member's share, which only Load can use. It is called once, before anything
-	// is written, with the configuration and the estimated sizes of the restored keys. Its result covers the keyspace in order.
+	// is loaded, with the configuration and the estimated sizes of the restored keys. Its result covers the keyspace in order.
 	// The snapshot, backup or source is then read again, so it must stay open until Load returns.
 	Divide func(c *placementpb.Configuration, data []planner.KeyBytes) []Share
+	// HoldsAll, unless nil, reports whether the member's share is all keys, whatever their sizes. With ample space, the
+	// input is then read only once, and Divide gets no sizes.
+	HoldsAll func(c *placementpb.Configuration) bool
 	// Progress, unless nil, is called often with the finished fraction of a stage.
 	Progress func(stage Stage, fraction float64)
 }
@@ -94,6 +98,8 @@ type Restore struct {
 	digest rowDigest
 	// versions is nil until one slice has all of them.
 	versions *SortedVersions
+	// events is nil, or has the event rows of all versions above their floors.
+	events *scratch.Sorter
 	// shares are nil unless the restore is divided. demands ascend by key, and leastSlice is the size of the smallest slice.
 	shares     []Share
 	demands    []demand
@@ -134,11 +140,14 @@ func newRestore(space scratch.Space, opts RestoreOptions, read func(*Restore) er
 }
 
 // Close frees the scratch space.
-func (r *Restore) Close() error {
-	if r.versions == nil {
-		return nil
+func (r *Restore) Close() (err error) {
+	if r.versions != nil {
+		err = r.versions.Close()
 	}
-	return r.versions.Close()
+	if r.events != nil {
+		err = errors.Join(err, r.events.Close())
+	}
+	return err
 }
 
 func (r *Restore) read(ctx context.Context, file *etcdfile.Reader) error {
@@ -176,7 +185,12 @@ func (r *Restore) readContent(ctx context.Context, file *etcdfile.Reader) error 
 // inputOf returns the input whose progress is the size of the keys and values that each has visited.
 func inputOf(bytes int64, each func(visit func(*mvcc.Version) error) error) input {
 	return input{bytes, func(step func(int) error, visit func(*mvcc.Version) error) error {
-		return each(func(v *mvcc.Version) error { return cmp.Or(step(len(v.Key)+len(v.Value)), visit(v)) })
+		return each(func(v *mvcc.Version) error {
+			if err := step(len(v.Key) + len(v.Value)); err != nil {
+				return err
+			}
+			return visit(v)
+		})
 	}}
 }
 
@@ -184,7 +198,7 @@ func inputOf(bytes int64, each func(visit func(*mvcc.Version) error) error) inpu
 func (r *Restore) readVersions(ctx context.Context, in input) (err error) {
 	r.input = in
 	if r.opts.Divide != nil {
-		err = r.divide(ctx)
+		err = r.readShare(ctx)
 	} else {
 		r.versions = NewSortedVersions(r.space, scratch.DefaultSortBytes)
 		err = in.each(r.stage(ctx, Reading, in.bytes), func(v *mvcc.Version) error { return r.versions.addRow(r.digest.add(v)) })
@@ -238,7 +252,7 @@ func (r *Restore) fingerprint() error {
 			state = binary.AppendVarint(state, n)
 		}
 	}
-	add(r.Meta.Revision, r.Meta.Compacted, r.opts.RangeBytes, r.digest.size, int64(r.digest.checksum))
+	add(r.Meta.Revision, r.Meta.Compacted, r.opts.RangeBytes, r.digest.size, int64(r.digest.sum()))
 	for _, l := range r.Meta.Leases {
 		add(l.ID, l.TTL, l.Remaining)
 		if l.Tenant != 0 {

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"bytes"
 	"errors"
 	"slices"
 	"testing"
@@ -43,7 +44,9 @@ func saveAndLoad(t *testing.T, versions versionList, compacted int64) (*Restore,
 	file, err := Save(t.Context(), source, space, func() {})
 	must(err)
 	defer file.Close()
-	reader, err := etcdfile.ReadOptions{}.NewReader(file, file.Size())
+	var content bytes.Buffer
+	must(file.Send(&content))
+	reader, err := etcdfile.ReadOptions{}.NewReader(bytes.NewReader(content.Bytes()), file.Size())
 	must(err)
 	r, err := NewRestore(t.Context(), reader, space, RestoreOptions{SkipHashCheck: true, RangeBytes: 1})
 	if err != nil {

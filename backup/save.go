@@ -3,7 +3,6 @@
 package backup
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -46,12 +45,12 @@ type Source struct {
 	Close func() error
 }
 
-// PinnedSource returns a source that has the versions of a pin, and nothing else yet.
+// PinnedSource returns a source that has the versions of a pin, and nothing else yet. Their values may be packed.
 func PinnedSource(revision, compacted int64, pinned mvcc.PinnedVersions) *Source {
 	each := func(visit func(*mvcc.Version) error) error {
 		var v mvcc.Version
 		return pinned.Each(func(key, row []byte) error {
-			if err := v.DecodeRow(key, row); err != nil {
+			if err := v.DecodePackedRow(key, row); err != nil {
 				return err
 			}
 			return visit(&v)
@@ -106,8 +105,8 @@ func RefuseLaterGrants(later access.ExposureReport) error {
 }
 
 const (
-	// scratchFactor is the scratch space that a save needs per byte of incompressible data: one
-	// sorted copy, and a database whose pages are at least half full.
+	// scratchFactor is the scratch space that a save is expected to need per stored byte. It sorts one copy, in which only large
+	// values are compressed.
 	scratchFactor = 3
 	// endedLeaseTTL is given to a lease that had keys at the snapshot's revision and ended before
 	// the leases were read. The restored lease expires at once, as the original did.
@@ -117,44 +116,29 @@ const (
 	yieldBytes, rowWeight = 64 << 10, 256
 )
 
-// Save builds an etcd database from source in scratch space. It closes source as soon as
+// Save sorts source into an etcd database in scratch space. It closes source as soon as
 // it has read the versions. It calls pause between short steps. The caller closes the result.
-func Save(ctx context.Context, source *Source, space scratch.Space, pause func()) (_ *etcdfile.Writer, err error) {
-	sorter := scratch.NewSorter(space, scratch.DefaultSortBytes)
-	defer sorter.Close()
+func Save(ctx context.Context, source *Source, space scratch.Space, pause func()) (db *etcdfile.Database, err error) {
+	builder := etcdfile.NewBuilder(space)
 	step := steps(ctx, math.MaxInt64, func(int64) { pause() })
 	if err = space.Require(scratchFactor * source.Bytes); err == nil {
-		err = sortByRevision(source, sorter, step)
-	}
-	if err = errors.Join(err, source.Close()); err != nil {
-		return nil, err
-	}
-	w, err := etcdfile.NewWriter(space, sorter.MeanBytes())
-	if err != nil {
-		return nil, err
-	}
-	err = sorter.Each(func(key, value []byte) error {
-		return cmp.Or(step(len(key)+len(value)+rowWeight), w.AddRow(key, value))
-	})
-	if err == nil {
-		err = w.Finish(&etcdfile.State{
-			Revision: source.Revision, Compacted: source.Compacted, Floors: source.Floors,
-			Leases: source.LeaseList(), Auth: exportAuth(source.Auth),
+		err = source.Versions(func(v *mvcc.Version) error {
+			if err := step(len(v.Key) + len(v.Value) + rowWeight); err != nil {
+				return err
+			}
+			return builder.Add(v)
 		})
 	}
-	if err != nil {
-		return nil, errors.Join(err, w.Close())
+	if err = errors.Join(err, source.Close()); err == nil {
+		db, err = builder.Finish(&etcdfile.State{
+			Revision: source.Revision, Compacted: source.Compacted, Floors: source.Floors,
+			Leases: source.LeaseList(), Auth: exportAuth(source.Auth),
+		}, step)
 	}
-	return w, nil
-}
-
-// sortByRevision feeds the versions to sorter.
-func sortByRevision(source *Source, sorter *scratch.Sorter, step func(bytes int) error) error {
-	var encoder etcdfile.RowEncoder
-	return source.Versions(func(v *mvcc.Version) error {
-		key, value := encoder.Encode(v)
-		return cmp.Or(step(len(key)+len(value)+rowWeight), sorter.Add(key, value))
-	})
+	if err != nil {
+		return nil, errors.Join(err, builder.Close())
+	}
+	return db, nil
 }
 
 // leaseList returns leases by ID. They have no remaining time: an etcd without lease checkpoints would renew a

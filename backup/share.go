@@ -220,7 +220,7 @@ func (r *Restore) fill(slice *SortedVersions, span rangepb.Span, withValues bool
 		outline.Value = length
 		return slice.Add(&outline)
 	})
-	if digest.size != r.digest.size || digest.checksum != r.digest.checksum {
+	if digest.size != r.digest.size || digest.sum() != r.digest.sum() {
 		return cmp.Or(err, errInputChanged)
 	}
 	return err

@@ -54,6 +54,13 @@ func halves(first, second bool) RestoreOptions {
 // loadShare restores a source onto a disk of some size, and returns the version rows that it then has.
 func loadShare(t *testing.T, source *Source, opts RestoreOptions, diskBytes int64) (r *Restore, rows []string, err error) {
 	t.Helper()
+	lower, upper := mvcc.VersionSpan(nil, nil)
+	return loadRows(t, source, opts, diskBytes, &pebble.IterOptions{LowerBound: lower, UpperBound: upper})
+}
+
+// loadRows is loadShare for the rows within some bounds.
+func loadRows(t *testing.T, source *Source, opts RestoreOptions, diskBytes int64, bounds *pebble.IterOptions) (r *Restore, rows []string, err error) {
+	t.Helper()
 	fs := vfs.NewMem()
 	e, err := engine.Open(engine.Standalone(engine.Config{FS: fs, Dir: "data", CacheBytes: 16 << 20, NewIDs: func() (uint64, uint64) { return 1, 1 }}))
 	if err != nil {
@@ -76,8 +83,7 @@ func loadShare(t *testing.T, source *Source, opts RestoreOptions, diskBytes int6
 	if err := r.Load(t.Context(), fs, e, store); err != nil {
 		return nil, nil, err
 	}
-	lower, upper := mvcc.VersionSpan(nil, nil)
-	it, err := e.DB.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
+	it, err := e.DB.NewIter(bounds)
 	if err != nil {
 		t.Fatal(err)
 	}

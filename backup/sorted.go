@@ -62,20 +62,34 @@ func (s *SortedVersions) Live(revision int64, step func(bytes int) error, visit 
 // Close frees the scratch space. It may be called again.
 func (s *SortedVersions) Close() error { return s.rows.Close() }
 
+// digestBytes of rows are summed at a time, which is several times faster than row by row.
+const digestBytes = 16 << 10
+
 // rowDigest covers versions as the engine's rows, in the order in which they were added.
 type rowDigest struct {
 	key, row []byte
 	size     int64
+	// checksum covers all but the pending rows.
 	checksum uint32
+	pending  []byte
 }
 
 // add returns the version's row, which is valid until the next call.
 func (d *rowDigest) add(v *mvcc.Version) (key, row []byte) {
 	d.key, d.row = v.AppendRow(d.key[:0], d.row[:0])
-	table := crc32.MakeTable(crc32.Castagnoli)
-	d.checksum = crc32.Update(crc32.Update(d.checksum, table, d.key), table, d.row)
+	d.pending = append(append(d.pending, d.key...), d.row...)
+	if len(d.pending) >= digestBytes {
+		d.sum()
+	}
 	d.size += int64(len(d.key) + len(d.row))
 	return d.key, d.row
+}
+
+// sum returns the CRC-32C of all rows.
+func (d *rowDigest) sum() uint32 {
+	d.checksum = crc32.Update(d.checksum, crc32.MakeTable(crc32.Castagnoli), d.pending)
+	d.pending = d.pending[:0]
+	return d.checksum
 }
 
 // ChangeOf returns a version as an import writes it. It shares the bytes.

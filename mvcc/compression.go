@@ -124,11 +124,3 @@ func (v *version) appendValue(dst []byte) ([]byte, error) {
 	}
 	return compressedValue(v.value).appendTo(dst)
 }
-
-// rawValue returns the value, which aliases the row unless it is compressed.
-func (v *version) rawValue() ([]byte, error) {
-	if !v.compressed {
-		return v.value, nil
-	}
-	return v.appendValue(nil)
-}

@@ -2,6 +2,8 @@ package mvcc
 
 import (
 	"bytes"
+
+	"github.com/hawser-kv/hawser/proto/importmark"
 )
 
 // Deriver makes, from version rows alone, the rows that Apply writes beside
@@ -27,13 +29,23 @@ func (d *Deriver) Rows(key, row []byte, set func(key, value []byte) error) error
 	return d.rows(key, row, len(row), set)
 }
 
-// rows is Rows for a row of rowBytes whose value may be cut off.
-func (d *Deriver) rows(key, row []byte, rowBytes int, set func(key, value []byte) error) error {
+// RowsButEvent is Rows for a caller that has decoded the row as v, and has its event from v.AppendEvent.
+func (d *Deriver) RowsButEvent(v *Version, key, row []byte, set func(key, value []byte) error) error {
+	if v.Origin == importmark.Ordinary && v.Lease == 0 && len(row) < LargeRowBytes {
+		d.prefix = append(d.prefix[:0], key[:len(key)-suffixLen]...)
+		return nil
+	}
 	r, err := decodeRow(key, row)
 	if err != nil {
 		return err
 	}
-	if err := d.lastImport.cover(r.origin, r.modRevision); err != nil {
+	return d.rowsButEvent(&r, len(row), set)
+}
+
+// rows is Rows for a row of rowBytes whose value may be cut off.
+func (d *Deriver) rows(key, row []byte, rowBytes int, set func(key, value []byte) error) error {
+	r, err := decodeRow(key, row)
+	if err != nil {
 		return err
 	}
 	d.key = appendEventKey(d.key[:0], r.modRevision, r.sub, nil)
@@ -44,11 +56,18 @@ func (d *Deriver) rows(key, row []byte, rowBytes int, set func(key, value []byte
 	if err := set(d.key, d.value); err != nil {
 		return err
 	}
-	newest := !bytes.Equal(r.prefix, d.prefix)
-	d.prefix = append(d.prefix[:0], r.prefix...)
-	if !newest {
+	return d.rowsButEvent(&r, rowBytes, set)
+}
+
+// rowsButEvent notes an imported version, and makes the rows that only the newest version of a key has.
+func (d *Deriver) rowsButEvent(r *row, rowBytes int, set func(key, value []byte) error) error {
+	if err := d.lastImport.cover(r.origin, r.modRevision); err != nil {
+		return err
+	}
+	if bytes.Equal(r.prefix, d.prefix) {
 		return nil
 	}
+	d.prefix = append(d.prefix[:0], r.prefix...)
 	wanted, err := d.heads.wanted(rowBytes)
 	if wanted {
 		d.key = append(append(d.key[:0], d.prefix...), headSuffix[:]...)

@@ -21,6 +21,8 @@ type Version struct {
 	Origin importmark.Origin
 	// SourceRevision is that of Effect. Every copy must keep it too.
 	SourceRevision int64
+	// Packed is set if Value is still compressed, as only DecodePackedRow leaves it. AppendUnpacked gives the value.
+	Packed bool
 }
 
 // KeyValue fills kv with the fields of the version. Key and value are shared.
@@ -33,11 +35,28 @@ func (v *Version) KeyValue(kv *mvccpb.KeyValue) {
 func (v *Version) AppendRow(key, row []byte) (_, _ []byte) {
 	stored := version{createRevision: v.CreateRevision, version: v.Number, lease: v.Lease, tombstone: v.Tombstone, origin: v.Origin, value: v.Value}
 	stored.sourceRevision = v.SourceRevision
+	stored.compressed = v.Packed
 	return appendVersionKey(key, v.Key, v.Revision, v.Sub), appendVersionValue(row, &stored, v.Revision)
+}
+
+// AppendEvent appends the key and the value of the event row that a Deriver makes for the version.
+func (v *Version) AppendEvent(key, row []byte) (_, _ []byte) {
+	stored := version{version: v.Number, tombstone: v.Tombstone, origin: v.Origin}
+	return appendEventKey(key, v.Revision, v.Sub, v.Key), appendEventValue(row, v.Revision, eventValue{kind: stored.eventKind()})
 }
 
 // DecodeRow is the inverse of AppendRow. It reuses the memory of v.Key, and v.Value may alias row.
 func (v *Version) DecodeRow(key, row []byte) error {
+	err := v.DecodePackedRow(key, row)
+	if err == nil && v.Packed {
+		v.Packed = false
+		v.Value, err = AppendUnpacked(nil, v.Value)
+	}
+	return err
+}
+
+// DecodePackedRow is DecodeRow, but leaves a compressed value as it is.
+func (v *Version) DecodePackedRow(key, row []byte) error {
 	prefix, rev, sub, ok := splitVersionKey(key)
 	if !ok {
 		return fmt.Errorf("%w: version key %x", errCorruptRow, key)
@@ -47,16 +66,21 @@ func (v *Version) DecodeRow(key, row []byte) error {
 		return err
 	}
 	stored, err := decodeVersionValue(row, rev)
-	var value []byte
-	if err == nil {
-		value, err = stored.rawValue()
-	}
-	*v = Version{
-		Place: Place{rev, sub}, Tombstone: stored.tombstone, Key: userKey, Value: value,
-		CreateRevision: stored.createRevision, Number: stored.version, Lease: stored.lease, Origin: stored.origin, SourceRevision: stored.sourceRevision,
-	}
+	v.Place, v.Tombstone, v.Key = Place{rev, sub}, stored.tombstone, userKey
+	v.Value, v.Packed = stored.value, stored.compressed
+	v.CreateRevision, v.Number, v.Lease = stored.createRevision, stored.version, stored.lease
+	v.Origin, v.SourceRevision = stored.origin, stored.sourceRevision
 	return err
 }
+
+// UnpackedLen returns the size of a value that is packed in a Version.
+func UnpackedLen(packed []byte) (int, error) {
+	_, size, err := compressedValue(packed).open()
+	return size, err
+}
+
+// AppendUnpacked appends such a value to dst.
+func AppendUnpacked(dst, packed []byte) ([]byte, error) { return compressedValue(packed).appendTo(dst) }
 
 // Retention selects the versions that a store at Revision holds once its compaction at Compacted
 // has finished (etcd/C3).

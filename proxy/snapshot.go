@@ -4,7 +4,9 @@ import (
 	"context"
 	"crypto/sha256"
 	"errors"
+	"hash"
 	"io"
+	"slices"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -19,9 +21,10 @@ import (
 
 // SnapshotFile is a complete etcd database. Close frees it.
 type SnapshotFile interface {
-	io.ReaderAt
 	io.Closer
 	Size() int64
+	// Send writes the database. It may be called once.
+	Send(io.Writer) error
 }
 
 // snapshotChunkBytes is the size of a blob in the stream. etcdctl clears a pooled buffer of 1 MiB
@@ -32,7 +35,7 @@ const snapshotChunkBytes = 256 << 10
 // A gate that returns router.ErrStalePermit has the caller checked again.
 type SnapshotCall struct {
 	Caller guard.Caller
-	// Send is first called once the file is complete.
+	// Send is first called once all data has been read.
 	Send func(*pb.SnapshotResponse) error
 }
 
@@ -72,24 +75,35 @@ func (s *maintenanceServer) sendSnapshot(ctx context.Context, call SnapshotCall)
 	}
 	defer file.Close()
 	s.Logger.Info("sending database snapshot to client", zap.Int64("total-bytes", file.Size()))
-
-	// Send has encoded a message when it returns, so all blobs share one buffer.
-	sum, buffer := sha256.New(), make([]byte, snapshotChunkBytes)
-	for sent, size := int64(0), file.Size(); sent < size; {
-		blob := buffer[:min(int64(len(buffer)), size-sent)]
-		_, err := file.ReadAt(blob, sent)
-		if errors.Is(err, scratch.ErrNoSpace) {
-			return status.Errorf(codes.ResourceExhausted, "hawser: cannot send the snapshot: %v", err)
-		}
-		if err != nil {
-			return err
-		}
-		sent += int64(len(blob))
-		sum.Write(blob)
-		if err := call.Send(&pb.SnapshotResponse{RemainingBytes: uint64(size - sent), Blob: blob, Version: StorageVersion}); err != nil {
-			return err
-		}
-		pace.Rest()
+	out := &snapshotStream{send: call.Send, rest: pace.Rest, remaining: file.Size(), sum: sha256.New()}
+	err = file.Send(out)
+	if errors.Is(err, scratch.ErrNoSpace) {
+		return status.Errorf(codes.ResourceExhausted, "hawser: cannot send the snapshot: %v", err)
 	}
-	return call.Send(&pb.SnapshotResponse{Blob: sum.Sum(nil), Version: StorageVersion})
+	if err != nil {
+		return err
+	}
+	return call.Send(&pb.SnapshotResponse{Blob: out.sum.Sum(nil), Version: StorageVersion})
+}
+
+// snapshotStream sends a database in blobs, and sums it up.
+type snapshotStream struct {
+	// send has encoded a message when it returns.
+	send      func(*pb.SnapshotResponse) error
+	rest      func()
+	remaining int64
+	sum       hash.Hash
+}
+
+func (s *snapshotStream) Write(p []byte) (n int, _ error) {
+	for blob := range slices.Chunk(p, snapshotChunkBytes) {
+		s.remaining -= int64(len(blob))
+		s.sum.Write(blob)
+		if err := s.send(&pb.SnapshotResponse{RemainingBytes: uint64(s.remaining), Blob: blob, Version: StorageVersion}); err != nil {
+			return n, err
+		}
+		n += len(blob)
+		s.rest()
+	}
+	return n, nil
 }

@@ -23,9 +23,10 @@ func (f *oneFile) SaveSnapshot(context.Context, uint64, func()) (SnapshotFile, e
 }
 
 type emptyFile struct {
-	io.ReaderAt
 	f *oneFile
 }
+
+func (emptyFile) Send(io.Writer) error { return nil }
 
 func (emptyFile) Size() int64 { return 0 }
 

@@ -146,6 +146,7 @@ func (j *restoreJob) build(ctx context.Context, dir string) (Restored, error) {
 		j.division = j.Founder.divide(c, data)
 		return j.division.sharesOf(j.Founder.NodeID)
 	}
+	opts.HoldsAll = j.Founder.allHoldAll
 	r, err := j.read(ctx, space, opts)
 	if err != nil {
 		return Restored{}, err

@@ -37,6 +37,12 @@ func (m Founder) divide(c *placementpb.Configuration, data []planner.KeyBytes) d
 	return d
 }
 
+// allHoldAll reports whether divide gives every founder all keys, whatever their sizes.
+func (m Founder) allHoldAll(c *placementpb.Configuration) bool {
+	f, rules := m.founding(), c.GetSettings().GetRules()
+	return f.Replication() == len(f.Members) && len(rules.GetRules()) == 0
+}
+
 // labelled returns the founders with the labels that they have after their start. For each, that is like a restart of the former
 // member with its name. Unless the founders' configured labels are known, they are taken to be unchanged.
 func (m Founder) labelled(former []*placementpb.Node) []*placementpb.Node {

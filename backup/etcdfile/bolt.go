@@ -37,6 +37,8 @@ const (
 	// maxNodeBytes bounds a page with its overflow. etcd's largest values are some megabytes.
 	maxNodeBytes = 1 << 30
 	maxTreeDepth = 32
+	// maxReadAheadBytes is the most that is read beyond a page.
+	maxReadAheadBytes = 128 << 10
 )
 
 var le = binary.LittleEndian
@@ -142,31 +144,52 @@ type treeWalk struct {
 	visit    func(flags uint32, key, value []byte) error
 	onlyLast bool
 
-	buffers [maxTreeDepth][]byte
+	windows [maxTreeDepth]window
 	lastKey []byte
 }
 
+// window is the part of a file that was last read for one depth of a tree.
+type window struct {
+	offset int64
+	data   []byte
+}
+
+// read returns a part of f's pages, which is valid until the next call. It reads further ahead the longer the parts
+// follow each other, as the leaves of a bulk load do apart from a branch now and then.
+func (w *window) read(f *boltFile, offset, size int64) ([]byte, error) {
+	end := w.offset + int64(len(w.data))
+	if offset < w.offset || offset+size > end {
+		var ahead int64
+		if w.offset <= offset && offset <= end+f.pageBytes {
+			ahead = min(int64(len(w.data)), maxReadAheadBytes, int64(f.pages)*f.pageBytes-offset-size)
+		}
+		w.offset = offset
+		w.data = slices.Grow(w.data[:0], int(size+ahead))[:size+ahead]
+		if n, err := f.file.ReadAt(w.data, offset); n < len(w.data) {
+			return nil, err
+		}
+	}
+	return w.data[offset-w.offset:][:size:size], nil
+}
+
+// page visits the rows below a page.
 func (w *treeWalk) page(id uint64, depth int) error {
 	f := w.f
 	if id < 2 || id >= f.pages || depth == maxTreeDepth {
 		return damaged("page %d at depth %d is out of range", id, depth)
 	}
 	offset := int64(id) * f.pageBytes
-	page := slices.Grow(w.buffers[depth][:0], int(f.pageBytes))[:f.pageBytes]
-	if _, err := f.file.ReadAt(page, offset); err != nil {
+	page, err := w.windows[depth].read(f, offset, f.pageBytes)
+	if err != nil {
 		return err
 	}
 	overflow := int64(le.Uint32(page[12:]))
 	if le.Uint64(page) != id || id+uint64(overflow) >= f.pages || overflow*f.pageBytes > maxNodeBytes {
 		return damaged("page %d has an invalid header", id)
 	}
-	if more := int(overflow * f.pageBytes); more > 0 {
-		page = slices.Grow(page, more)[:len(page)+more]
-		if _, err := f.file.ReadAt(page[f.pageBytes:], offset+f.pageBytes); err != nil {
-			return err
-		}
+	if page, err = w.windows[depth].read(f, offset, (1+overflow)*f.pageBytes); err != nil {
+		return err
 	}
-	w.buffers[depth] = page
 	return w.node(page, depth)
 }
 

@@ -1,35 +1,27 @@
 package etcdfile
 
 import (
-	"bufio"
 	"bytes"
 	"cmp"
 	"fmt"
 	"hash/fnv"
+	"io"
 	"maps"
 	"slices"
-
-	"github.com/hawser-kv/hawser/internal/scratch"
 )
 
 const (
 	metaPage     = 0x04
 	freelistPage = 0x10
-
-	bulkWriteBytes = 256 << 10
-	// spaceCheckBytes is how much is written between two checks of the free space.
-	spaceCheckBytes = 2 << 20
 )
 
-// bulkLoader builds a bbolt database one bucket at a time, bottom-up from sorted rows and with
-// sequential writes. The library would search its tree and allocate for each row.
+// bulkLoader builds a bbolt database one bucket at a time, bottom-up from sorted rows. The library would search its tree and
+// allocate for each row. It writes all pages in order, except the two meta pages at the start, which it knows last.
 type bulkLoader struct {
-	file      *scratch.File
-	space     scratch.Space
-	out       *bufio.Writer
+	out       io.Writer
 	pageBytes int
-	// pages counts those that were written. The free space is checked again at page checkAt.
-	pages, checkAt uint64
+	// pages counts the meta pages and those that were written.
+	pages uint64
 	// err is the first failure. Nothing is written after it.
 	err error
 	// buckets has the headers of the finished buckets, by name.
@@ -52,11 +44,8 @@ type childPage struct {
 	firstKey []byte
 }
 
-func newBulkLoader(file *scratch.File, space scratch.Space, pageBytes int) *bulkLoader {
-	l := &bulkLoader{file: file, space: space, pageBytes: pageBytes, pages: 2, buckets: map[string][]byte{}}
-	l.out = bufio.NewWriterSize(file, bulkWriteBytes)
-	_, _ = l.out.Write(make([]byte, 2*pageBytes)) // The meta pages' place fits the buffer.
-	return l
+func newBulkLoader(out io.Writer, pageBytes int) *bulkLoader {
+	return &bulkLoader{out: out, pageBytes: pageBytes, pages: 2, buckets: map[string][]byte{}}
 }
 
 // add appends a row to the current bucket. Keys must ascend, and a row replaces one with the same key.
@@ -156,12 +145,8 @@ func appendPageHeader(dst []byte, id uint64, kind uint16, elements int) []byte {
 	return le.AppendUint32(dst, 0)
 }
 
-// writePage pads a page, sets its overflow count and appends it to the file.
+// writePage pads a page, sets its overflow count and writes it.
 func (l *bulkLoader) writePage(page []byte) {
-	if l.err == nil && l.pages >= l.checkAt {
-		l.err = l.space.Require(int64(spaceCheckBytes + len(page)))
-		l.checkAt = l.pages + uint64(spaceCheckBytes/l.pageBytes)
-	}
 	l.buffer = append(page, make([]byte, l.padding(len(page)))...)
 	pages := len(l.buffer) / l.pageBytes
 	le.PutUint32(l.buffer[12:], uint32(pages-1))
@@ -192,21 +177,16 @@ func (l *bulkLoader) endBucket(name string) {
 	l.lastKey = nil
 }
 
-// finish follows the last endBucket. It writes the root bucket, an empty freelist and the meta pages.
-func (l *bulkLoader) finish() error {
+// finish follows the last endBucket. It writes the root bucket and an empty freelist, and returns the meta pages.
+func (l *bulkLoader) finish() (head []byte, _ error) {
 	l.addAll(bucketElement, l.buckets)
 	root := l.endTree()
 	freelist := l.pages
 	l.writePage(appendPageHeader(nil, freelist, freelistPage, 0))
-	if err := cmp.Or(l.err, l.out.Flush()); err != nil {
-		return err
-	}
-	for id := range uint64(2) {
-		if _, err := l.file.WriteAt(l.metaPage(id, root, freelist), int64(id)*int64(l.pageBytes)); err != nil {
-			return err
-		}
-	}
-	return nil
+	head = make([]byte, 2*l.pageBytes)
+	copy(head, l.metaPage(0, root, freelist))
+	copy(head[l.pageBytes:], l.metaPage(1, root, freelist))
+	return head, l.err
 }
 
 func appendBucketHeader(dst []byte, root uint64) []byte {

@@ -14,7 +14,6 @@ import (
 	"go.etcd.io/bbolt"
 	"go.etcd.io/etcd/api/v3/authpb"
 
-	"github.com/hawser-kv/hawser/internal/scratch"
 	"github.com/hawser-kv/hawser/mvcc"
 )
 
@@ -28,19 +27,18 @@ func TestBboltChecksReadsAndEmptiesABulkLoad(t *testing.T) {
 	} {
 		value := func(i int) []byte { return bytes.Repeat([]byte{byte(i)}, c.valueBytes+i%9) }
 		dir := t.TempDir()
-		w, err := NewWriter(scratch.Space{Dir: dir}, 0)
+		var pages bytes.Buffer
+		var err error
+		w := newWriter(&pages, 0)
 		for i := 0; i < c.rows && err == nil; i++ {
 			if i%50 == 49 {
-				err = w.AddRow(bulkKey(i), value(i+1))
+				err = w.addRow(bulkKey(i), value(i+1))
 			}
-			err = errors.Join(err, w.AddRow(bulkKey(i), value(i)))
+			err = errors.Join(err, w.addRow(bulkKey(i), value(i)))
 		}
-		if err := errors.Join(err, w.Finish(&State{Compacted: -1})); err != nil {
-			t.Fatal(err)
-		}
-		file, err := io.ReadAll(io.NewSectionReader(w, 0, w.Size()))
+		head, finished := w.finish(&State{Compacted: -1})
 		path := filepath.Join(dir, "db")
-		if err := errors.Join(err, w.Close(), os.WriteFile(path, file, 0o600)); err != nil {
+		if err := errors.Join(err, finished, os.WriteFile(path, append(head, pages.Bytes()...), 0o600)); err != nil {
 			t.Fatal(err)
 		}
 		db, err := bbolt.Open(path, 0o600, &bbolt.Options{NoSync: true})
@@ -73,11 +71,8 @@ func TestBboltChecksReadsAndEmptiesABulkLoad(t *testing.T) {
 }
 
 func TestWriterAllocatesPerPageAndRejectsDisorder(t *testing.T) {
-	w, err := NewWriter(scratch.Space{Dir: t.TempDir()}, 100)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer w.Close()
+	w := newWriter(io.Discard, 100)
+	var err error
 	var key []byte
 	var place mvcc.Place
 	value := make([]byte, 100)
@@ -85,13 +80,13 @@ func TestWriterAllocatesPerPageAndRejectsDisorder(t *testing.T) {
 		for range 1000 {
 			place.Revision++
 			key = appendPlace(key[:0], place, false)
-			err = errors.Join(err, w.AddRow(key, value))
+			err = errors.Join(err, w.addRow(key, value))
 		}
 	})
 	if err != nil || allocations > 100 {
 		t.Errorf("%.0f allocations for 1,000 rows, error %v", allocations, err)
 	}
-	if w.AddRow(bulkKey(0), nil) == nil {
+	if w.addRow(bulkKey(0), nil) == nil {
 		t.Error("an earlier revision was accepted")
 	}
 }
@@ -106,12 +101,8 @@ func TestBboltChecksAndReadsALargeState(t *testing.T) {
 		s.Auth.Roles = append(s.Auth.Roles, &authpb.Role{Name: name})
 	}
 	path := filepath.Join(t.TempDir(), "db")
-	w, err := NewWriter(scratch.Space{Dir: t.TempDir()}, 0)
-	if err := errors.Join(err, w.Finish(s)); err != nil {
-		t.Fatal(err)
-	}
-	file, err := io.ReadAll(io.NewSectionReader(w, 0, w.Size()))
-	if err := errors.Join(err, w.Close(), os.WriteFile(path, file, 0o600)); err != nil {
+	file := build(t, s, nil)
+	if err := os.WriteFile(path, file, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	db, err := bbolt.Open(path, 0o600, &bbolt.Options{NoSync: true})

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"io"
 	"strings"
 	"testing"
 
@@ -20,28 +19,17 @@ const sampleVersions = 60
 
 // sampleDatabase has branch, leaf, overflow and inline pages.
 func sampleDatabase(t testing.TB) []byte {
-	w, err := NewWriter(scratch.Space{Dir: t.TempDir()}, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer w.Close()
-	var encoder RowEncoder
+	var versions []mvcc.Version
 	for revision := int64(2); revision < 2+sampleVersions; revision++ {
-		key, value := encoder.Encode(&mvcc.Version{
+		versions = append(versions, mvcc.Version{
 			Place: mvcc.Place{Revision: revision}, Key: fmt.Append(nil, revision), CreateRevision: revision, Number: 1,
 			Value: make([]byte, 20+revision/sampleVersions*3000),
 		})
-		err = errors.Join(err, w.AddRow(key, value))
 	}
-	err = errors.Join(err, w.Finish(&State{
+	return build(t, &State{
 		Revision: 100, Compacted: 3, Leases: []Lease{{ID: 7, TTL: 60}},
 		Auth: Auth{Revision: 3, Users: []*authpb.User{{Name: []byte("u")}}, Roles: []*authpb.Role{{Name: []byte("r")}}},
-	}))
-	content, readErr := io.ReadAll(io.NewSectionReader(w, 0, w.Size()))
-	if err = errors.Join(err, readErr); err != nil {
-		t.Fatal(err)
-	}
-	return content
+	}, versions)
 }
 
 // readAll uses every part of the reader, and returns the number of versions.

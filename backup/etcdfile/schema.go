@@ -20,7 +20,7 @@ import (
 )
 
 const (
-	// StorageVersion is the etcd schema that Writer produces. etcd 3.7 has the same one and raises
+	// StorageVersion is the etcd schema that a Builder produces. etcd 3.7 has the same one and raises
 	// the number itself, while 3.6 refuses a higher one. Earlier versions ignore it.
 	StorageVersion = "3.6.0"
 	// newestMinorVersion is that of the newest schema that is known.
@@ -128,29 +128,30 @@ func decodePlace(key []byte) (p mvcc.Place, tombstone bool, err error) {
 	return mvcc.Place{Revision: int64(revision), Sub: uint32(sub)}, tombstone, nil
 }
 
-// RowEncoder encodes versions as rows of the key bucket. Their keys sort in revision order.
-type RowEncoder struct {
-	key, value []byte
+// valueField is the number of the value in mvccpb.KeyValue, which is the value of a row in the key bucket.
+const valueField = 5
+
+// appendBeforeValue appends the fields of a version that precede its value. Of a tombstone, etcd stores only the key.
+func appendBeforeValue(dst []byte, v *mvcc.Version) []byte {
+	dst = appendBytesField(dst, 1, v.Key)
+	if v.Tombstone {
+		return dst
+	}
+	dst = appendNumberField(dst, 2, v.CreateRevision)
+	dst = appendNumberField(dst, 3, v.Revision)
+	return appendNumberField(dst, 4, v.Number)
 }
 
-// Encode returns the row of a version, valid until the next call.
-func (e *RowEncoder) Encode(v *mvcc.Version) (key, value []byte) {
-	e.key = appendPlace(e.key[:0], v.Place, v.Tombstone)
-	// The fields of mvccpb.KeyValue. Of a tombstone, etcd stores only the key.
-	value = appendBytesField(e.value[:0], 1, v.Key)
+// appendAfterValue appends those that follow it.
+func appendAfterValue(dst []byte, v *mvcc.Version) []byte {
 	if !v.Tombstone {
-		value = appendNumberField(value, 2, v.CreateRevision)
-		value = appendNumberField(value, 3, v.Revision)
-		value = appendNumberField(value, 4, v.Number)
-		value = appendBytesField(value, 5, v.Value)
-		value = appendNumberField(value, 6, v.Lease)
+		dst = appendNumberField(dst, 6, v.Lease)
 	}
 	if v.Origin != importmark.Ordinary {
-		value = appendNumberField(value, importmark.MarkField, int64(v.Origin))
-		value = appendNumberField(value, importmark.SourceField, v.SourceRevision)
+		dst = appendNumberField(dst, importmark.MarkField, int64(v.Origin))
+		dst = appendNumberField(dst, importmark.SourceField, v.SourceRevision)
 	}
-	e.value = value
-	return e.key, value
+	return dst
 }
 
 func appendBytesField(dst []byte, field protowire.Number, b []byte) []byte {

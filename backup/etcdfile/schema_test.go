@@ -12,7 +12,6 @@ import (
 )
 
 func TestRowsAreEncodedAsProtobufDoes(t *testing.T) {
-	var encoder RowEncoder
 	for _, v := range []mvcc.Version{
 		{CreateRevision: 2, Number: 300, Value: make([]byte, 200), Lease: -7, Origin: importmark.ImportReplaced},
 		{CreateRevision: 1 << 40, Number: 1},
@@ -26,7 +25,13 @@ func TestRowsAreEncodedAsProtobufDoes(t *testing.T) {
 			v.Origin.Mark(kv)
 		}
 		want, err := proto.Marshal(kv)
-		_, got := encoder.Encode(&v)
+		var got []byte
+		if err == nil {
+			err = open(t, build(t, &State{}, []mvcc.Version{v})).each(keyBucket, func(_, row []byte) error {
+				got = bytes.Clone(row)
+				return nil
+			})
+		}
 		if err != nil || !bytes.Equal(got, want) {
 			t.Errorf("%v: got %x, want %x, error %v", kv, got, want, err)
 		}

@@ -3,12 +3,12 @@ package etcdfile
 import (
 	"cmp"
 	"encoding/binary"
+	"io"
 	"slices"
 
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/scratch"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -17,27 +17,23 @@ import (
 // one that fits only a few is partly empty: 4 KB values in 4 KiB pages take 1.5 times their size.
 const smallPageBytes, largePageBytes, rowsPerPage = 4 << 10, 32 << 10, 6
 
-// Writer builds an etcd database in a scratch file.
-type Writer struct {
+// writer writes an etcd database, apart from its meta pages.
+type writer struct {
 	db           *bulkLoader
 	lastRevision int64
 }
 
-// NewWriter returns a writer of an empty database, for rows of the given mean size.
-func NewWriter(space scratch.Space, rowBytes int64) (*Writer, error) {
+// newWriter returns a writer of an empty database, for rows of the given mean size.
+func newWriter(out io.Writer, rowBytes int64) *writer {
 	pageBytes := smallPageBytes
 	for pageBytes < largePageBytes && int64(pageBytes) < rowsPerPage*rowBytes {
 		pageBytes *= 2
 	}
-	file, err := space.Open()
-	if err != nil {
-		return nil, err
-	}
-	return &Writer{db: newBulkLoader(file, space, pageBytes)}, nil
+	return &writer{db: newBulkLoader(out, pageBytes)}
 }
 
-// AddRow adds a row made by RowEncoder. Rows must come in key order, and of those with one place the last counts.
-func (w *Writer) AddRow(key, value []byte) error {
+// addRow adds a row of the key bucket. Rows must come in key order, and of those with one place the last counts.
+func (w *writer) addRow(key, value []byte) error {
 	place, _, err := decodePlace(key)
 	if err != nil {
 		return err
@@ -47,14 +43,14 @@ func (w *Writer) AddRow(key, value []byte) error {
 	return w.db.err
 }
 
-// Finish adds the state and completes the database.
-func (w *Writer) Finish(s *State) error {
+// finish adds the state, completes the database and returns its meta pages.
+func (w *writer) finish(s *State) (head []byte, _ error) {
 	// etcd takes its revision from the last row, and etcdutl bumps that row's even if the compacted
 	// revision is higher. If nothing was written at s.Revision, a tombstone of the empty key, which
 	// no request can name, keeps the revision from moving back.
 	if s.Revision > max(w.lastRevision, 1) {
-		if err := w.AddRow(appendPlace(nil, mvcc.Place{Revision: s.Revision}, true), nil); err != nil {
-			return err
+		if err := w.addRow(appendPlace(nil, mvcc.Place{Revision: s.Revision}, true), nil); err != nil {
+			return nil, err
 		}
 	}
 	w.db.endBucket(keyBucket)
@@ -67,7 +63,7 @@ func (w *Writer) Finish(s *State) error {
 	users, usersErr := namedRows(s.Auth.Users)
 	roles, rolesErr := namedRows(s.Auth.Roles)
 	if err := cmp.Or(metaErr, usersErr, rolesErr); err != nil {
-		return err
+		return nil, err
 	}
 	auth := map[string][]byte{authEnabledKey: {byte(protowire.EncodeBool(s.Auth.Enabled))}, authRevisionKey: binary.BigEndian.AppendUint64(nil, s.Auth.Revision)}
 	rows := map[string]map[string][]byte{metaBucket: meta, authBucket: auth, userBucket: users, roleBucket: roles}
@@ -108,11 +104,5 @@ func namedRows[M named](all []M) (rows map[string][]byte, err error) {
 	return rows, nil
 }
 
-// Size returns the length of the finished database.
-func (w *Writer) Size() int64 { return int64(w.db.pages) * int64(w.db.pageBytes) }
-
-// ReadAt reads the finished database.
-func (w *Writer) ReadAt(p []byte, offset int64) (int, error) { return w.db.file.ReadAt(p, offset) }
-
-// Close discards the database and frees its space.
-func (w *Writer) Close() error { return w.db.file.Close() }
+// size returns the length of the finished database.
+func (w *writer) size() int64 { return int64(w.db.pages) * int64(w.db.pageBytes) }

@@ -59,7 +59,7 @@ type Saver struct {
 // Save builds a snapshot of the cluster's current state. If there is no quorum and allowLocal is
 // set, it saves what a recovery from this node alone would keep. It refuses the risks that the caller
 // has not accepted (WithConsent), and calls pause between steps.
-func (s *Saver) Save(ctx context.Context, allowLocal bool, pause func()) (*etcdfile.Writer, error) {
+func (s *Saver) Save(ctx context.Context, allowLocal bool, pause func()) (*etcdfile.Database, error) {
 	return s.save(ctx, pause, otherWays, func(ctx context.Context) (*backup.Source, error) {
 		source, err := s.openCurrent(ctx)
 		if errors.Is(err, errNoQuorum) && allowLocal {
@@ -71,7 +71,7 @@ func (s *Saver) Save(ctx context.Context, allowLocal bool, pause func()) (*etcdf
 
 // save waits for its turn and builds a snapshot of what open returns, again if a node that sent data fails. If the
 // node lacks the space, the error ends with advice.
-func (s *Saver) save(ctx context.Context, pause func(), advice string, open func(context.Context) (*backup.Source, error)) (*etcdfile.Writer, error) {
+func (s *Saver) save(ctx context.Context, pause func(), advice string, open func(context.Context) (*backup.Source, error)) (*etcdfile.Database, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	release, err := s.busy.TakeContext(ctx)

@@ -30,7 +30,7 @@ type Tenant struct {
 var errNoTenant = status.Error(codes.NotFound, "hawser: the tenant has been removed")
 
 // SaveTenant builds a snapshot of a tenant as its users see it, without users or roles. It needs a quorum.
-func (s *Saver) SaveTenant(ctx context.Context, t Tenant, pause func()) (*etcdfile.Writer, error) {
+func (s *Saver) SaveTenant(ctx context.Context, t Tenant, pause func()) (*etcdfile.Database, error) {
 	return s.save(ctx, pause, otherTenantWays, func(ctx context.Context) (*backup.Source, error) { return s.openTenant(ctx, t) })
 }
 

@@ -128,7 +128,7 @@ func BuildSnapshot(ctx context.Context, source *backup.Source, space scratch.Spa
 	}
 	defer file.Close() // Only scratch space is at stake.
 	sum := sha256.New()
-	if _, err := io.Copy(io.MultiWriter(to, sum), io.NewSectionReader(file, 0, file.Size())); err != nil {
+	if err := file.Send(io.MultiWriter(to, sum)); err != nil {
 		return err
 	}
 	_, err = to.Write(sum.Sum(nil))

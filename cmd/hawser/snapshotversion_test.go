@@ -3,29 +3,21 @@ package main
 import (
 	"bytes"
 	"crypto/sha256"
-	"errors"
-	"io"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/hawser-kv/hawser/backup/etcdfile"
-	"github.com/hawser-kv/hawser/internal/scratch"
+	"github.com/hawser-kv/hawser/tests/support/etcddb"
 )
 
 func TestASnapshotOfALaterEtcdNeedsTheFlagThatItsRefusalNames(t *testing.T) {
 	dir := t.TempDir()
-	w, err := etcdfile.NewWriter(scratch.Space{Dir: dir}, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer w.Close()
-	finished := w.Finish(&etcdfile.State{Revision: 1, Compacted: -1, Auth: etcdfile.Auth{Revision: 1}})
-	content, err := io.ReadAll(io.NewSectionReader(w, 0, w.Size()))
+	content := etcddb.Encode(t, &etcdfile.State{Revision: 1, Compacted: -1, Auth: etcdfile.Auth{Revision: 1}})
 	content = bytes.ReplaceAll(content, []byte(etcdfile.StorageVersion), []byte("3.8.0"))
 	sum, path := sha256.Sum256(content), filepath.Join(dir, "etcd.db")
-	if err := errors.Join(finished, err, os.WriteFile(path, append(content, sum[:]...), 0o600)); err != nil {
+	if err := os.WriteFile(path, append(content, sum[:]...), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	for _, args := range [][]string{{"snapshot", "status", path}, {"snapshot", "restore", path, "--data-dir", filepath.Join(dir, "data")}} {

@@ -21,8 +21,10 @@ import (
 // newSaver returns what builds a node's snapshots.
 func newSaver(c *Core) *export.Saver {
 	local := export.ForScan(c.engine, c.Ranges.PinVersions)
+	space := c.scratch.forWork()
+	space.SpareCPU = c.cfg.budget.SpareCore
 	return &export.Saver{
-		Engine: c.engine, Scratch: c.scratch.forWork(), SourceLost: remote.ErrSourceLost, ContactLost: c.Meta.contact.WhenLost,
+		Engine: c.engine, Scratch: space, SourceLost: remote.ErrSourceLost, ContactLost: c.Meta.contact.WhenLost,
 		ElectionTimeout: c.cfg.electionTimeout(), Logger: c.log, AllowExposedKeys: c.cfg.allowExposedKeys,
 		Pin:  func(ctx context.Context) (*backup.Source, error) { return pinSnapshot(ctx, c, local) },
 		Auth: export.Auth{Copy: c.Auth, Change: c.Router.ChangeAuth},

@@ -1,8 +1,10 @@
 package node
 
 import (
+	"bytes"
 	"context"
 	"runtime"
+	"slices"
 	"time"
 
 	"google.golang.org/grpc"
@@ -42,7 +44,7 @@ func (c *Core) Describe() *placementpb.MemberDescription {
 	return d
 }
 
-// proxySnapshotChunkBytes is the size of a snapshot's parts on their way to a proxy.
+// proxySnapshotChunkBytes is the largest size of a snapshot's parts on their way to a proxy.
 const proxySnapshotChunkBytes = 1 << 20
 
 // Snapshot implements placementpb.ProxiesServer.
@@ -55,12 +57,24 @@ func (s peerServer) Snapshot(r *placementpb.ProxySnapshotRequest, stream grpc.Se
 		return err
 	}
 	defer file.Close()
-	err = stream.Send(&placementpb.ProxySnapshotChunk{Size: file.Size(), Tenant: r.Tenant})
-	for sent := int64(0); err == nil && sent < file.Size(); sent += proxySnapshotChunkBytes {
-		data := make([]byte, min(proxySnapshotChunkBytes, file.Size()-sent))
-		if _, err = file.ReadAt(data, sent); err == nil {
-			err = stream.Send(&placementpb.ProxySnapshotChunk{Data: data})
-		}
+	if err := stream.Send(&placementpb.ProxySnapshotChunk{Size: file.Size(), Tenant: r.Tenant}); err != nil {
+		return err
 	}
-	return err
+	return file.Send(proxySnapshotStream{stream})
+}
+
+// proxySnapshotStream sends what is written to it to a proxy.
+type proxySnapshotStream struct {
+	stream grpc.ServerStreamingServer[placementpb.ProxySnapshotChunk]
+}
+
+func (s proxySnapshotStream) Write(p []byte) (n int, _ error) {
+	for data := range slices.Chunk(p, proxySnapshotChunkBytes) {
+		if err := s.stream.Send(&placementpb.ProxySnapshotChunk{Data: bytes.Clone(data)}); err != nil {
+			return n, err
+		}
+		n += len(data)
+		runtime.Gosched()
+	}
+	return n, nil
 }

@@ -153,12 +153,11 @@ func (s proxyStorage) snapshotOn(ctx context.Context, node, tenant uint64, allow
 	return &forwardedSnapshot{stream: stream, cancel: cancel, size: first.Size}, nil
 }
 
-// forwardedSnapshot is a snapshot that a member is sending. It can be read only once, in order.
+// forwardedSnapshot is a snapshot that a member is sending.
 type forwardedSnapshot struct {
-	stream     grpc.ServerStreamingClient[placementpb.ProxySnapshotChunk]
-	cancel     context.CancelFunc
-	size, read int64
-	rest       []byte
+	stream grpc.ServerStreamingClient[placementpb.ProxySnapshotChunk]
+	cancel context.CancelFunc
+	size   int64
 }
 
 func (f *forwardedSnapshot) Size() int64 { return f.size }
@@ -168,23 +167,20 @@ func (f *forwardedSnapshot) Close() error {
 	return nil
 }
 
-func (f *forwardedSnapshot) ReadAt(b []byte, offset int64) (n int, _ error) {
-	if offset != f.read {
-		return 0, fmt.Errorf("node: read of a forwarded snapshot at %d, after %d bytes", offset, f.read)
-	}
-	for n < len(b) {
-		if len(f.rest) == 0 {
-			chunk, err := f.stream.Recv()
-			if errors.Is(err, io.EOF) {
-				err = io.ErrUnexpectedEOF
-			}
-			if err != nil {
-				return n, err
-			}
-			f.rest = chunk.Data
+// Send implements proxy.SnapshotFile.
+func (f *forwardedSnapshot) Send(out io.Writer) error {
+	for left := f.size; left > 0; {
+		chunk, err := f.stream.Recv()
+		if errors.Is(err, io.EOF) {
+			err = io.ErrUnexpectedEOF
 		}
-		copied := copy(b[n:], f.rest)
-		n, f.read, f.rest = n+copied, f.read+int64(copied), f.rest[copied:]
+		if err != nil {
+			return err
+		}
+		if _, err := out.Write(chunk.Data); err != nil {
+			return err
+		}
+		left -= int64(len(chunk.Data))
 	}
-	return n, nil
+	return nil
 }

@@ -15,16 +15,15 @@ import (
 	"github.com/hawser-kv/hawser/backup/etcdfile"
 	"github.com/hawser-kv/hawser/internal/scratch"
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/tests/support/etcddb"
 )
 
 // encode returns a snapshot as etcd sends it. It has one user.
 func encode(t *testing.T, s *Snapshot) []byte {
-	w, err := etcdfile.NewWriter(scratch.Space{Dir: t.TempDir()}, 100)
-	must(t, err)
-	defer w.Close()
-	var encoder etcdfile.RowEncoder
+	var versions []mvcc.Version
 	must(t, s.Versions(func(v *mvcc.Version) error {
-		return w.AddRow(encoder.Encode(v))
+		versions = append(versions, *v)
+		return nil
 	}))
 	state := &etcdfile.State{Revision: s.Revision, Compacted: s.Compacted, Auth: etcdfile.Auth{
 		Enabled: true, Revision: 9, Users: []*authpb.User{{Name: []byte("root"), Password: []byte("hash"), Roles: []string{"root"}}},
@@ -32,9 +31,7 @@ func encode(t *testing.T, s *Snapshot) []byte {
 	for _, l := range s.Leases {
 		state.Leases = append(state.Leases, etcdfile.Lease{ID: l.ID, TTL: l.TTL})
 	}
-	must(t, w.Finish(state))
-	file, err := io.ReadAll(io.NewSectionReader(w, 0, w.Size()))
-	must(t, err)
+	file := etcddb.Encode(t, state, versions...)
 	sum := sha256.Sum256(file)
 	return append(file, sum[:]...)
 }

@@ -2,26 +2,29 @@ package scratch
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/binary"
+	"math/bits"
 	"slices"
-
-	"github.com/cockroachdb/crlib/crbytes"
 )
 
 const (
 	// entryBytes is the memory of an entry and of its place in the radix sort's buffer.
 	entryBytes = 32
-	// digitWindow is how many bytes after the common prefix may become digits.
+	// keyHeaderBytes precede each key in a batch.
+	keyHeaderBytes = headerBytes + 8
+	// digitWindow is how many bytes of the keys are searched for digits at a time.
 	digitWindow = 32
 	// minRadixEntries is the smallest group that is worth a radix pass.
 	minRadixEntries = 24
 )
 
-// batch holds records in memory.
+// batch holds records in memory. Keys fill its arena from the start and values from the end, so a sort reads no values
+// into the processor's cache.
 type batch struct {
-	arena           []byte
-	entries, buffer []entry
+	arena []byte
+	// keyBytes and valueBytes are what is used at each end. A key follows a record's header and its value's distance from the end.
+	keyBytes, valueBytes int
+	entries, buffer      []entry
 }
 
 type entry struct {
@@ -30,69 +33,121 @@ type entry struct {
 	offset int
 }
 
-func (b *batch) memory() int { return len(b.arena) + len(b.entries)*entryBytes }
+func (b *batch) bytes() int  { return b.keyBytes + b.valueBytes }
+func (b *batch) memory() int { return b.bytes() + len(b.entries)*entryBytes }
 
-func (b *batch) key(e entry) []byte { return record(b.arena[e.offset:]).key() }
+func (b *batch) key(e entry) []byte {
+	start := e.offset + keyHeaderBytes
+	return b.arena[start : start+record(b.arena[e.offset:]).keyBytes()]
+}
+
+func (b *batch) value(e entry) []byte {
+	header := record(b.arena[e.offset:])
+	return b.arena[len(b.arena)-int(binary.LittleEndian.Uint64(header[headerBytes:])):][:header.valueBytes()]
+}
 
 // add appends a record. limit is the size that the batch may reach.
 func (b *batch) add(key, value []byte, limit int) {
-	size := len(b.arena) + headerBytes + len(key) + len(value)
-	if size > cap(b.arena) && size > limit/16 {
-		// One step leaves less garbage. Unlike append, make can be preempted while it clears memory.
-		b.arena = append(make([]byte, 0, max(size, limit)), b.arena...)
+	if size := b.bytes() + keyHeaderBytes + len(key) + len(value); size > len(b.arena) {
+		b.grow(size, limit)
 	}
-	b.entries = append(b.entries, entry{offset: len(b.arena)})
-	b.arena = appendRecord(b.arena, key, value)
+	b.entries = append(b.entries, entry{offset: b.keyBytes})
+	b.valueBytes += len(value)
+	copy(b.arena[len(b.arena)-b.valueBytes:], value)
+	keys := appendHeader(b.arena[:b.keyBytes], key, value)
+	keys = binary.LittleEndian.AppendUint64(keys, uint64(b.valueBytes))
+	b.keyBytes = len(append(keys, key...))
+}
+
+// grow makes the arena at least size bytes long. A large one takes its limit in one step, which leaves less garbage.
+func (b *batch) grow(size, limit int) {
+	if size > limit/16 {
+		size = max(size, limit)
+	} else {
+		size *= 2
+	}
+	arena := make([]byte, size)
+	copy(arena, b.arena[:b.keyBytes])
+	copy(arena[size-b.valueBytes:], b.arena[len(b.arena)-b.valueBytes:])
+	b.arena = arena
+}
+
+// reset empties the batch, and keeps its memory.
+func (b *batch) reset() {
+	b.keyBytes, b.valueBytes = 0, 0
+	b.entries = b.entries[:0]
 }
 
 // each visits the records in key order.
-func (b *batch) each(visit func(record) error) error {
+func (b *batch) each(visit func(key, value []byte) error) error {
 	b.buffer = slices.Grow(b.buffer[:0], len(b.entries))
-	b.sort(b.entries)
+	b.sort(b.entries, 0)
 	for _, e := range b.entries {
-		r := record(b.arena[e.offset:])
-		if err := visit(r[:headerBytes+r.keyBytes()+r.valueBytes()]); err != nil {
+		if err := visit(b.key(e), b.value(e)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// sort is an MSD radix sort on abbreviated keys.
-func (b *batch) sort(entries []entry) {
-	if len(entries) >= minRadixEntries && b.abbreviate(entries) {
-		b.sortDigits(entries, 64)
+func (b *batch) compare(x, y entry) int { return bytes.Compare(b.key(x), b.key(y)) }
+
+// sort is an MSD radix sort on abbreviated keys. Padded with zeros, all keys agree in their first depth bytes.
+// Its passes are stable, so it finds a group in order if that was added in order.
+func (b *batch) sort(entries []entry, depth int) {
+	if slices.IsSortedFunc(entries, b.compare) {
 		return
 	}
-	slices.SortFunc(entries, func(x, y entry) int { return bytes.Compare(b.key(x), b.key(y)) })
+	for ; len(entries) >= minRadixEntries; depth += digitWindow {
+		positions, longest := b.differences(entries, depth)
+		if len(positions) > 0 {
+			b.abbreviate(entries, positions)
+			b.sortDigits(entries, positions[len(positions)-1]+1)
+			return
+		}
+		if longest <= depth+digitWindow {
+			break
+		}
+	}
+	slices.SortFunc(entries, b.compare)
 }
 
-// abbreviate takes the digits from the first eight positions at which any two keys differ, with short
-// keys padded by zeros. It reports whether it found such a position.
-func (b *batch) abbreviate(entries []entry) bool {
-	first := b.key(entries[0])
-	common := first
-	for _, e := range entries {
-		for key := b.key(e); !bytes.HasPrefix(key, common); {
-			common = common[:crbytes.CommonPrefix(key, common)]
-		}
+// differences returns the first eight positions in the window from depth at which any two keys differ, and the length of
+// the longest key.
+func (b *batch) differences(entries []entry, depth int) (positions []int, longest int) {
+	var first, differs [digitWindow / 8]uint64
+	for i := range first {
+		first[i] = wordAt(b.key(entries[0]), depth+8*i)
 	}
-	var base [digitWindow]byte
-	var differs [digitWindow / 8]uint64
-	copy(base[:], first[len(common):])
 	for _, e := range entries {
-		var window [digitWindow]byte
-		copy(window[:], b.key(e)[len(common):])
+		key := b.key(e)
+		longest = max(longest, len(key))
 		for i := range differs {
-			differs[i] |= binary.LittleEndian.Uint64(window[8*i:]) ^ binary.LittleEndian.Uint64(base[8*i:])
+			differs[i] |= wordAt(key, depth+8*i) ^ first[i]
 		}
 	}
-	positions := make([]int, 0, 8)
+	positions = make([]int, 0, 8)
 	for i := 0; i < digitWindow && len(positions) < 8; i++ {
 		if byte(differs[i/8]>>(i%8*8)) != 0 {
-			positions = append(positions, len(common)+i)
+			positions = append(positions, depth+i)
 		}
 	}
+	return positions, longest
+}
+
+// wordAt returns eight bytes of a key that is padded with zeros, the first in the lowest bits.
+func wordAt(key []byte, at int) (word uint64) {
+	if at+8 <= len(key) {
+		return binary.LittleEndian.Uint64(key[at:])
+	}
+	for i := len(key) - 1; i >= at; i-- {
+		word = word<<8 | uint64(key[i])
+	}
+	return word
+}
+
+// abbreviate takes the digits from up to eight positions of the keys.
+func (b *batch) abbreviate(entries []entry, positions []int) {
 	for i, e := range entries {
 		key := b.key(e)
 		var digits uint64
@@ -102,27 +157,48 @@ func (b *batch) abbreviate(entries []entry) bool {
 				digits |= uint64(key[at])
 			}
 		}
-		entries[i].digits = digits << (64 - 8*len(positions))
+		entries[i].digits = digits
 	}
-	return len(positions) > 0
 }
 
-// sortDigits sorts entries whose digits differ only in their lowest bits.
-func (b *batch) sortDigits(entries []entry, bits uint) {
+// sortDigits sorts entries whose digits stand for their keys up to depth.
+func (b *batch) sortDigits(entries []entry, depth int) {
+	var differs uint64
+	ascending := true
+	for i, e := range entries[1:] {
+		differs |= e.digits ^ entries[i].digits
+		ascending = ascending && e.digits >= entries[i].digits
+	}
 	switch {
+	case ascending:
 	case len(entries) < minRadixEntries:
-		slices.SortFunc(entries, func(x, y entry) int {
-			if x.digits != y.digits {
-				return cmp.Compare(x.digits, y.digits)
-			}
-			return bytes.Compare(b.key(x), b.key(y))
-		})
-		return
-	case bits == 0:
-		b.sort(entries)
+		insertionSort(entries)
+	default:
+		b.distribute(entries, max(bits.Len64(differs)-8, 0), depth)
 		return
 	}
-	shift := bits - 8
+	for start, end := 0, 1; start < len(entries); start, end = end, end+1 {
+		for end < len(entries) && entries[end].digits == entries[start].digits {
+			end++
+		}
+		if end-start > 1 {
+			b.sort(entries[start:end], depth)
+		}
+	}
+}
+
+// insertionSort orders a few entries by their digits.
+func insertionSort(entries []entry) {
+	for i, e := range entries {
+		for ; i > 0 && entries[i-1].digits > e.digits; i-- {
+			entries[i] = entries[i-1]
+		}
+		entries[i] = e
+	}
+}
+
+// distribute is sortDigits for digits that agree above the eight bits from shift on.
+func (b *batch) distribute(entries []entry, shift, depth int) {
 	var next [256]int
 	for _, e := range entries {
 		next[byte(e.digits>>shift)]++
@@ -140,7 +216,7 @@ func (b *batch) sortDigits(entries []entry, bits uint) {
 	start := 0
 	for _, end := range &next {
 		if end-start > 1 {
-			b.sortDigits(entries[start:end], shift)
+			b.sortDigits(entries[start:end], depth)
 		}
 		start = end
 	}

@@ -1,9 +1,10 @@
 package scratch
 
 import (
-	"bufio"
 	"bytes"
+	"cmp"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"hash/crc32"
 	"io"
@@ -11,8 +12,8 @@ import (
 )
 
 const (
-	headerBytes = 12
-	writeBytes  = 256 << 10
+	headerBytes, blockHeaderBytes = 8, 8
+	writeBytes                    = 256 << 10
 	// A merge has a read buffer for each run, so its memory limits their number.
 	minReadBytes, maxReadBytes = 8 << 10, 128 << 10
 	minFanIn                   = 64
@@ -20,15 +21,14 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// A record is a header (key length, value length, CRC-32C of key and value), the key and the value.
-// The checksum is set when the record is written to a file.
+// A record is the length of its key, that of its value, the key and the value.
+//
+// A run consists of blocks. Each has a CRC-32C of its rest, its size and whole records. A block that exceeds
+// minReadBytes has only one.
 type record []byte
 
-func appendRecord(dst, key, value []byte) []byte {
-	dst = binary.LittleEndian.AppendUint32(dst, uint32(len(key)))
-	dst = binary.LittleEndian.AppendUint32(dst, uint32(len(value)))
-	dst = binary.LittleEndian.AppendUint32(dst, 0)
-	return append(append(dst, key...), value...)
+func appendHeader(dst, key, value []byte) []byte {
+	return binary.LittleEndian.AppendUint64(dst, uint64(len(key))|uint64(len(value))<<32)
 }
 
 func (r record) keyBytes() int   { return int(binary.LittleEndian.Uint32(r)) }
@@ -42,10 +42,12 @@ type extent struct{ start, end int64 }
 // runFile is a file of sorted runs.
 type runFile struct {
 	file RunFile
-	// out is flushed only for a merge, so that all writes are aligned.
-	out  *bufio.Writer
-	runs []extent
-	// The current run is [start, size).
+	// out is the end of the file. It is written in multiples of writeBytes, and the rest only for a merge.
+	out []byte
+	// blockBytes is the size of the open block at the end of out, or 0.
+	blockBytes int
+	runs       []extent
+	// The finished blocks of the current run are [start, size).
 	start, size int64
 }
 
@@ -54,37 +56,90 @@ func newRunFile(create func() (RunFile, error)) (*runFile, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &runFile{file: file, out: bufio.NewWriterSize(file, writeBytes)}, nil
+	return &runFile{file: file}, nil
 }
 
-func (f *runFile) write(r record) error {
-	binary.LittleEndian.PutUint32(r[8:], crc32.Checksum(r[headerBytes:], castagnoli))
-	f.size += int64(len(r))
-	_, err := f.out.Write(r)
-	return err
-}
-
-func (f *runFile) endRun() {
-	f.runs = append(f.runs, extent{f.start, f.size})
-	f.start = f.size
-}
-
-// writeBatch writes b as a run and empties it.
-func (f *runFile) writeBatch(b *batch) error {
-	if err := b.each(f.write); err != nil {
-		return err
+// write appends a record to the current run.
+func (f *runFile) write(key, value []byte) error {
+	size := headerBytes + len(key) + len(value)
+	if f.blockBytes+size > minReadBytes {
+		if err := f.endBlock(); err != nil {
+			return err
+		}
 	}
-	f.endRun()
-	b.arena = b.arena[:0]
-	b.entries = b.entries[:0]
+	if f.blockBytes == 0 {
+		f.out = append(f.out, make([]byte, blockHeaderBytes)...)
+		f.blockBytes = blockHeaderBytes
+	}
+	f.out = append(append(appendHeader(f.out, key, value), key...), value...)
+	f.blockBytes += size
 	return nil
 }
 
-// merge visits the records of some runs in key order.
-func (f *runFile) merge(runs []extent, memoryBytes int, visit func(record) error) error {
-	if err := f.out.Flush(); err != nil {
-		return err
+// endBlock completes the open block, if there is one.
+func (f *runFile) endBlock() error {
+	if f.blockBytes == 0 {
+		return nil
 	}
+	block := f.out[len(f.out)-f.blockBytes:]
+	binary.LittleEndian.PutUint32(block[4:], uint32(len(block)))
+	binary.LittleEndian.PutUint32(block, crc32.Checksum(block[4:], castagnoli))
+	f.size += int64(len(block))
+	f.blockBytes = 0
+	return f.flush(len(f.out) / writeBytes * writeBytes)
+}
+
+// flush writes the first n bytes of out.
+func (f *runFile) flush(n int) error {
+	if n == 0 {
+		return nil
+	}
+	_, err := f.file.Write(f.out[:n])
+	f.out = f.out[:copy(f.out, f.out[n:])]
+	return err
+}
+
+// endRun completes the current run, which has records.
+func (f *runFile) endRun() error {
+	err := f.endBlock()
+	f.runs = append(f.runs, extent{f.start, f.size})
+	f.start = f.size
+	return err
+}
+
+// finish follows the last run. It writes the rest, and merges groups of runs into new files until at most fanIn are left.
+// require may reject the write of so many more bytes. It may be called again.
+func (f *runFile) finish(fanIn, memoryBytes int, create func() (RunFile, error), require func(bytes int64) error) error {
+	for {
+		if err := f.flush(len(f.out)); err != nil {
+			return err
+		}
+		f.out = nil
+		if len(f.runs) <= fanIn {
+			return nil
+		}
+		if err := require(f.size); err != nil {
+			return err
+		}
+		merged, err := newRunFile(create)
+		if err != nil {
+			return err
+		}
+		for runs := range slices.Chunk(f.runs, fanIn) {
+			if err := cmp.Or(f.merge(runs, memoryBytes, merged.write), merged.endRun()); err != nil {
+				return errors.Join(err, merged.file.Close())
+			}
+		}
+		old := f.file
+		*f = *merged
+		if err := old.Close(); err != nil {
+			return err
+		}
+	}
+}
+
+// merge visits the records of some written runs in key order. That of equal keys depends only on the keys of the runs.
+func (f *runFile) merge(runs []extent, memoryBytes int, visit func(key, value []byte) error) error {
 	readBytes := min(max(memoryBytes/len(runs), minReadBytes), maxReadBytes)
 	heap := make([]*runReader, len(runs))
 	for i, run := range runs {
@@ -94,26 +149,34 @@ func (f *runFile) merge(runs []extent, memoryBytes int, visit func(record) error
 		}
 	}
 	slices.SortFunc(heap, func(a, b *runReader) int { return bytes.Compare(a.key, b.key) })
+	// The run with the smallest key is outside the heap, so it takes one comparison to find that it goes on.
+	top, heap := heap[0], heap[1:]
 	// Only the smallest record must be in memory whole: there may be many runs with large values.
 	var large []byte
-	for len(heap) > 0 {
-		top := heap[0]
+	for {
 		r, err := top.take(&large)
 		if err == nil {
-			err = visit(r)
+			err = visit(r.key(), r.value())
 		}
-		if err != nil {
+		switch {
+		case err != nil:
 			return err
-		}
-		if top.left() == 0 {
-			heap[0] = heap[len(heap)-1]
+		case top.left() > 0:
+			if err := top.readKey(); err != nil {
+				return err
+			}
+			if len(heap) == 0 || bytes.Compare(top.key, heap[0].key) <= 0 {
+				continue
+			}
+			top, heap[0] = heap[0], top
+		case len(heap) == 0:
+			return nil
+		default:
+			top, heap[0] = heap[0], heap[len(heap)-1]
 			heap = heap[:len(heap)-1]
-		} else if err := top.readKey(); err != nil {
-			return err
 		}
 		siftDown(heap)
 	}
-	return nil
 }
 
 // siftDown restores a min-heap whose root has changed.
@@ -139,39 +202,65 @@ type runReader struct {
 	// window is the part of buffer from the current record on, and key is that record's.
 	window record
 	key    []byte
+	// verified is how much of the window is left of a block whose checksum has matched. At 0, the window begins with a block.
+	verified int
 }
 
 func (r *runReader) left() int64 { return int64(len(r.window)) + r.unread.end - r.unread.start }
 
-// readKey makes the next record the current one.
+// readKey makes the next record the current one. Of a block that does not fit the run's buffer, it reads only the key.
 func (r *runReader) readKey() error {
-	if err := r.need(headerBytes, &r.buffer); err != nil {
+	if r.verified > 0 {
+		r.key = r.window.key()
+		return nil
+	}
+	if err := r.need(blockHeaderBytes+headerBytes, &r.buffer); err != nil {
 		return err
 	}
-	if err := r.need(headerBytes+r.window.keyBytes(), &r.buffer); err != nil {
+	if r.blockBytes() <= len(r.buffer) {
+		if err := r.enterBlock(&r.buffer); err != nil {
+			return err
+		}
+		r.key = r.window.key()
+		return nil
+	}
+	if err := r.need(blockHeaderBytes+headerBytes+r.window[blockHeaderBytes:].keyBytes(), &r.buffer); err != nil {
 		return err
 	}
-	r.key = r.window.key()
+	r.key = r.window[blockHeaderBytes:].key()
+	return nil
+}
+
+// blockBytes returns the size of the block with which the window begins.
+func (r *runReader) blockBytes() int { return int(binary.LittleEndian.Uint32(r.window[4:])) }
+
+// enterBlock reads that block into a buffer, verifies it and moves to its first record.
+func (r *runReader) enterBlock(buffer *[]byte) error {
+	size := r.blockBytes()
+	if err := r.need(size, buffer); err != nil {
+		return err
+	}
+	if size < blockHeaderBytes+headerBytes || crc32.Checksum(r.window[4:size], castagnoli) != binary.LittleEndian.Uint32(r.window) {
+		return ErrCorrupt
+	}
+	r.window = r.window[blockHeaderBytes:]
+	r.verified = size - blockHeaderBytes
 	return nil
 }
 
 // take returns the current record, which is valid until the next read. It uses large for one that does
 // not fit the run's buffer.
 func (r *runReader) take(large *[]byte) (record, error) {
-	size := headerBytes + len(r.key) + r.window.valueBytes()
-	buffer := &r.buffer
-	if size > len(r.buffer) {
+	if r.verified == 0 {
 		*large = (*large)[:0] // so that nothing is read ahead into it
-		buffer = large
+		if err := r.enterBlock(large); err != nil {
+			return nil, err
+		}
 	}
-	if err := r.need(size, buffer); err != nil {
-		return nil, err
-	}
+	size := headerBytes + r.window.keyBytes() + r.window.valueBytes()
 	taken := r.window[:size]
 	r.window = r.window[size:]
-	if crc32.Checksum(taken[headerBytes:], castagnoli) != binary.LittleEndian.Uint32(taken[8:]) {
-		return nil, ErrCorrupt
-	}
+	r.verified -= size
 	return taken, nil
 }
 

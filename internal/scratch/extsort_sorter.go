@@ -17,7 +17,7 @@ type RunFile interface {
 	io.Closer
 }
 
-// ErrCorrupt means that a record fails its checksum.
+// ErrCorrupt means that a part of a file fails its checksum.
 var ErrCorrupt = errors.New("a scratch file changed after it was written: check the disk")
 
 // Sorter sorts records by key in bounded memory. Records with equal keys come in no particular order.
@@ -27,17 +27,17 @@ type Sorter struct {
 	memoryBytes int
 	// require may reject the write of so many more bytes.
 	require func(bytes int64) error
-	// concurrent has one half of the memory written while the other is filled.
-	concurrent bool
+	// concurrent reports whether one half of the memory may now be written while the other is filled.
+	concurrent func() bool
+	// headBytes is that of KeepHeads, or 0.
+	headBytes int
 
 	batch batch
-	// runs is nil until the first batch is full.
-	runs *runFile
-	// While writer runs, it owns spare and runs.
+	// runs is nil until the first batch is full. heads has the same runs with only the heads of the values, if those are kept.
+	runs, heads *runFile
+	// While writer runs, it owns spare, runs and heads.
 	spare  batch
 	writer errgroup.Group
-	// records and recordBytes count all that were added.
-	records, recordBytes int64
 	// added is kept only in the invariants build.
 	added tally
 }
@@ -46,9 +46,9 @@ type Sorter struct {
 const DefaultSortBytes = 24 << 20
 
 // NewSorter returns an empty sorter with files in a Space, which uses about budget bytes of memory. It uses a
-// second goroutine, except beside a server.
+// second goroutine, except beside a server that has no CPU to spare.
 func NewSorter(space Space, budget int) *Sorter {
-	return &Sorter{create: space.createRunFile, memoryBytes: budget, require: space.Require, concurrent: !space.BesideServer}
+	return &Sorter{create: space.createRunFile, memoryBytes: budget, require: space.Require, concurrent: space.hasSpareCPU}
 }
 
 func (s Space) createRunFile() (RunFile, error) {
@@ -62,46 +62,77 @@ func (s Space) createRunFile() (RunFile, error) {
 // NewSorterWith returns an empty sorter that starts no goroutine. It calls create only if the records do not fit in
 // about budget bytes of memory.
 func NewSorterWith(create func() (RunFile, error), budget int) *Sorter {
-	return &Sorter{create: create, memoryBytes: budget, require: func(int64) error { return nil }}
+	return &Sorter{create: create, memoryBytes: budget, require: func(int64) error { return nil }, concurrent: func() bool { return false }}
 }
+
+// KeepHeads prepares an empty sorter for EachHead. Every value must have at least n bytes. Such a sorter writes even a few
+// records to a file, so that a slow Each holds little memory.
+func (s *Sorter) KeepHeads(n int) { s.headBytes = n }
 
 // Add copies a record into the sorter.
 func (s *Sorter) Add(key, value []byte) error {
 	limit := s.memoryBytes / 2
-	if len(s.batch.entries) > 0 && s.batch.memory()+len(key)+len(value) > limit {
+	if len(s.batch.entries) > 0 && s.batch.memory()+keyHeaderBytes+len(key)+len(value) > limit {
 		if err := s.spill(); err != nil {
 			return err
 		}
 	}
 	s.batch.add(key, value, limit)
-	s.records, s.recordBytes = s.records+1, s.recordBytes+int64(len(key)+len(value))
 	if invariants.Enabled {
 		s.added.add(key, value)
 	}
 	return nil
 }
 
-// MeanBytes returns the mean size of a key and its value.
-func (s *Sorter) MeanBytes() int64 { return s.recordBytes / max(s.records, 1) }
-
 // spill writes the batch as one run, or starts to.
 func (s *Sorter) spill() error {
 	err := s.writer.Wait()
 	if err == nil {
-		err = s.require(int64(len(s.batch.arena)))
+		err = s.require(int64(s.batch.bytes()))
 	}
 	if err == nil && s.runs == nil {
 		s.runs, err = newRunFile(s.create)
 	}
+	if err == nil && s.heads == nil && s.headBytes > 0 {
+		s.heads, err = newRunFile(s.create)
+	}
 	if err != nil {
 		return err
 	}
-	if !s.concurrent {
-		return s.runs.writeBatch(&s.batch)
+	if !s.concurrent() {
+		return s.writeRun(&s.batch)
 	}
 	s.spare, s.batch = s.batch, s.spare
-	s.writer.Go(func() error { return s.runs.writeBatch(&s.spare) })
+	s.writer.Go(func() error { return s.writeRun(&s.spare) })
 	return nil
+}
+
+// writeRun writes b as a run and empties it.
+func (s *Sorter) writeRun(b *batch) error {
+	write := s.runs.write
+	if s.heads != nil {
+		write = func(key, value []byte) error {
+			if err := s.heads.write(key, value[:s.headBytes]); err != nil {
+				return err
+			}
+			return s.runs.write(key, value)
+		}
+	}
+	if err := b.each(write); err != nil {
+		return err
+	}
+	b.reset()
+	for _, f := range s.files() {
+		if err := f.endRun(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// files returns those that exist.
+func (s *Sorter) files() []*runFile {
+	return slices.DeleteFunc([]*runFile{s.runs, s.heads}, func(f *runFile) bool { return f == nil })
 }
 
 // Each visits all records in key order. The arguments of visit are valid during the call. It may be
@@ -114,9 +145,27 @@ func (s *Sorter) Each(visit func(key, value []byte) error) error {
 }
 
 func (s *Sorter) each(visit func(key, value []byte) error) error {
-	visitRecord := func(r record) error { return visit(r.key(), r.value()) }
+	if err := s.finish(); err != nil {
+		return err
+	}
 	if s.runs == nil {
-		return s.batch.each(visitRecord)
+		return s.batch.each(visit)
+	}
+	return s.runs.merge(s.runs.runs, s.memoryBytes/2, visit)
+}
+
+// EachHead is Each for the heads of the values, and does not read their rest. Equal keys come in the same order as there.
+func (s *Sorter) EachHead(visit func(key, head []byte) error) error {
+	if err := s.finish(); err != nil || s.heads == nil {
+		return err
+	}
+	return s.heads.merge(s.heads.runs, s.memoryBytes/2, visit)
+}
+
+// finish leaves the records either all in the batch, or all in runs that one merge can read.
+func (s *Sorter) finish() error {
+	if s.runs == nil && s.headBytes == 0 {
+		return nil
 	}
 	if len(s.batch.entries) > 0 {
 		if err := s.spill(); err != nil {
@@ -128,41 +177,20 @@ func (s *Sorter) each(visit func(key, value []byte) error) error {
 	}
 	s.batch = batch{}
 	s.spare = batch{}
-	for fanIn := max(s.memoryBytes/minReadBytes, minFanIn); len(s.runs.runs) > fanIn; {
-		if err := s.mergePass(fanIn); err != nil {
+	for _, f := range s.files() {
+		if err := f.finish(max(s.memoryBytes/minReadBytes, minFanIn), s.memoryBytes/2, s.create, s.require); err != nil {
 			return err
 		}
 	}
-	return s.runs.merge(s.runs.runs, s.memoryBytes/2, visitRecord)
-}
-
-// mergePass replaces each group of fanIn runs with one run, in a new file.
-func (s *Sorter) mergePass(fanIn int) error {
-	old := s.runs
-	if err := s.require(old.size); err != nil {
-		return err
-	}
-	merged, err := newRunFile(s.create)
-	if err != nil {
-		return err
-	}
-	for runs := range slices.Chunk(old.runs, fanIn) {
-		if err := old.merge(runs, s.memoryBytes/2, merged.write); err != nil {
-			return errors.Join(err, merged.file.Close())
-		}
-		merged.endRun()
-	}
-	s.runs = merged
-	return old.file.Close()
+	return nil
 }
 
 // Close frees the sorter's memory and disk space. It may be called again.
-func (s *Sorter) Close() error {
+func (s *Sorter) Close() (err error) {
 	_ = s.writer.Wait() // The runs are discarded.
-	runs := s.runs
-	*s = Sorter{}
-	if runs == nil {
-		return nil
+	for _, f := range s.files() {
+		err = errors.Join(err, f.file.Close())
 	}
-	return runs.file.Close()
+	*s = Sorter{}
+	return err
 }

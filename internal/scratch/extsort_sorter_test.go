@@ -76,6 +76,50 @@ func TestOrderIsThatOfAPlainSort(t *testing.T) {
 	}
 }
 
+func TestHeadsComeInTheOrderOfTheirRecords(t *testing.T) {
+	for _, budget := range []int{1, 4 << 10, DefaultSortBytes} {
+		s := NewSorterWith(func() (RunFile, error) { return new(memFile), nil }, budget)
+		s.KeepHeads(2)
+		rng := rand.New(rand.NewPCG(1, 2))
+		for i := range 1000 {
+			value := append([]byte{byte(i), byte(i >> 8)}, make([]byte, rng.IntN(100))...)
+			if err := s.Add([]byte{byte(rng.IntN(20))}, value); err != nil {
+				t.Fatal(err)
+			}
+		}
+		var got, want []byte
+		err := errors.Join(s.EachHead(func(key, head []byte) error {
+			got = append(append(got, key...), head...)
+			return nil
+		}), s.Each(func(key, value []byte) error {
+			want = append(append(want, key...), value[:2]...)
+			return nil
+		}))
+		if err != nil || len(want) != 3000 || !bytes.Equal(got, want) || s.batch.arena != nil {
+			t.Errorf("budget %d: %d bytes of heads for %d, %d in memory, error %v", budget, len(got), len(want), len(s.batch.arena), err)
+		}
+	}
+}
+
+func TestEveryByteOfAFileIsVerified(t *testing.T) {
+	var file memFile
+	s := NewSorterWith(file.create, 1<<10)
+	if err := errors.Join(addRecords(s, 5), s.Add([]byte("large"), make([]byte, 2*minReadBytes)), s.Each(ignore)); err != nil {
+		t.Fatal(err)
+	}
+	for offset := range file.data {
+		file.data[offset] ^= 0x11
+		if err := s.Each(ignore); !errors.Is(err, ErrCorrupt) {
+			t.Fatalf("offset %d: got %v", offset, err)
+		}
+		file.data[offset] ^= 0x11
+	}
+	clear(file.data)
+	if err := s.Each(ignore); !errors.Is(err, ErrCorrupt) {
+		t.Errorf("a file of zeros: got %v", err)
+	}
+}
+
 func addRecords(s *Sorter, records int) (err error) {
 	for i := 0; i < records && err == nil; i++ {
 		err = s.Add([]byte{byte(i), 1, 2, 3}, make([]byte, 300))
@@ -83,25 +127,11 @@ func addRecords(s *Sorter, records int) (err error) {
 	return err
 }
 
-func TestCorruptFileIsDetected(t *testing.T) {
-	for _, offset := range []int{0, 3, 4, 7, 14, 100} {
-		var file memFile
-		s := NewSorterWith(file.create, 4<<10)
-		if err := errors.Join(addRecords(s, 100), s.Each(ignore)); err != nil {
-			t.Fatal(err)
-		}
-		file.data[offset] ^= 0x7f
-		if err := s.Each(ignore); !errors.Is(err, ErrCorrupt) {
-			t.Errorf("offset %d: got %v", offset, err)
-		}
-	}
-}
-
 func TestFailedWriteIsReported(t *testing.T) {
 	for _, concurrent := range []bool{false, true} {
 		file := memFile{err: errors.New("disk full")}
 		s := NewSorterWith(file.create, 4<<10)
-		s.concurrent = concurrent
+		s.concurrent = func() bool { return concurrent }
 		if err := addRecords(s, 2000); !errors.Is(err, file.err) {
 			t.Errorf("concurrent %t: got %v", concurrent, err)
 		}

@@ -26,12 +26,16 @@ type Space struct {
 	Free func() (uint64, error)
 	// BesideServer means that a running server needs the same disk and processors.
 	BesideServer bool
+	// SpareCPU, unless nil, reports whether that server can now spare a second core for a sort.
+	SpareCPU func() bool
 	// Registry, unless nil, gets the files from Open.
 	Registry *Registry
 	// HasMemory is set if Dir is in memory. It reports whether the process can spare so many bytes for all
 	// the files of Registry, which must be set too.
 	HasMemory func(bytes int64) bool
 }
+
+func (s Space) hasSpareCPU() bool { return !s.BesideServer || s.SpareCPU != nil && s.SpareCPU() }
 
 // Require returns ErrNoSpace unless size more bytes can be written.
 func (s Space) Require(size int64) error {

@@ -83,6 +83,12 @@ func (b *Budget) ChargeDeferrable(worked time.Duration) (rest time.Duration) {
 	return 0
 }
 
+// SpareCore reports whether deferrable work may take a second core: it needs no rests, and half a core stays idle even then.
+// Without that, its own goroutines would be late, and it would rest for them.
+func (b *Budget) SpareCore() bool {
+	return int64(b.now()) >= max(b.clientsUntil.Load(), b.repairUntil.Load()) && b.idleCores() >= 1.5
+}
+
 // ClientWaited records that a request waits for admission.
 func (b *Budget) ClientWaited() { b.clientsUntil.Store(int64(b.now() + memory)) }
 

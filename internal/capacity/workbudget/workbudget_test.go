@@ -76,3 +76,19 @@ func TestAStallLeavesNoLastingDebt(t *testing.T) {
 		t.Error("work still yields to a client that waited long ago")
 	}
 }
+
+func TestASecondCoreIsTakenOnlyIfNothingWaits(t *testing.T) {
+	now := func() time.Duration { return time.Hour }
+	for cpu, want := range map[fakeCPU]bool{{idle: 2}: true, {idle: 1}: false, {idle: 8, contended: true}: false} {
+		if got := New(now, cpu, 16).SpareCore(); got != want {
+			t.Errorf("%+v: got %t", cpu, got)
+		}
+	}
+	for _, wait := range []func(*Budget){(*Budget).ClientWaited, (*Budget).Repairing} {
+		b := New(now, fakeCPU{idle: 8}, 16)
+		wait(b)
+		if b.SpareCore() {
+			t.Error("a core is spare while a client or a repair waits")
+		}
+	}
+}

@@ -2,7 +2,6 @@ package backup
 
 import (
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"testing"
@@ -14,9 +13,9 @@ import (
 	"github.com/hawser-kv/hawser/backup/etcdfile"
 	"github.com/hawser-kv/hawser/backup/online"
 	"github.com/hawser-kv/hawser/cmd/config"
-	"github.com/hawser-kv/hawser/internal/scratch"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/tests/support/etcddb"
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
 
@@ -27,14 +26,11 @@ const (
 
 // importDangling starts a cluster from a database of etcd in which one key names a lease that is missing.
 func importDangling(t *testing.T, nodes int, change func(*config.Config)) *hawser {
-	w := must(etcdfile.NewWriter(scratch.Space{Dir: t.TempDir()}, 100))(t)
-	defer w.Close()
-	var encoder etcdfile.RowEncoder
-	check(t, w.AddRow(encoder.Encode(&mvcc.Version{Key: []byte(danglingKey), Place: mvcc.Place{Revision: 2}, CreateRevision: 2, Number: 1, Lease: int64(danglingLease)})))
-	check(t, w.AddRow(encoder.Encode(&mvcc.Version{Key: []byte("leased"), Place: mvcc.Place{Revision: 3}, CreateRevision: 3, Number: 1, Lease: int64(usedLease)})))
-	check(t, w.Finish(&etcdfile.State{Revision: 3, Compacted: -1, Leases: []etcdfile.Lease{{ID: int64(usedLease), TTL: leaseTTL}}}))
+	content := etcddb.Encode(t, &etcdfile.State{Revision: 3, Compacted: -1, Leases: []etcdfile.Lease{{ID: int64(usedLease), TTL: leaseTTL}}},
+		mvcc.Version{Key: []byte(danglingKey), Place: mvcc.Place{Revision: 2}, CreateRevision: 2, Number: 1, Lease: int64(danglingLease)},
+		mvcc.Version{Key: []byte("leased"), Place: mvcc.Place{Revision: 3}, CreateRevision: 3, Number: 1, Lease: int64(usedLease)})
 	path := filepath.Join(t.TempDir(), "db")
-	check(t, os.WriteFile(path, must(io.ReadAll(io.NewSectionReader(w, 0, w.Size())))(t), 0o600))
+	check(t, os.WriteFile(path, content, 0o600))
 	h := newHawser(t, nodes, 0)
 	for i, n := range h.Nodes {
 		cfg := h.restoreConfig(i)

@@ -236,10 +236,11 @@ func TestRecoverCommands(t *testing.T) {
 		t.Errorf("lost spans with consent: %+v", plan)
 	}
 	r := must(datadir.PlanRecovery(t.Context(), datadir.Local(full[:1]...), recovery.Options{Consent: risk.Consent{AllowLostWrites: true}}))(t)
-	cfg, checks := node.RestoreConfig{}, 0
+	var cfg node.RestoreConfig
+	var checks atomic.Int64
 	cfg.DataDir, cfg.BumpRevision = target, 1
 	filling := must(cfg.Target())(t)
-	filling.FreeBytes = func() (uint64, error) { checks++; return 1 << 40 >> (40 * min(checks/3, 1)), nil }
+	filling.FreeBytes = func() (uint64, error) { return 1 << 40 >> (40 * min(checks.Add(1)/3, 1)), nil }
 	if _, err := r.Apply(t.Context(), filling); !errors.Is(err, scratch.ErrNoSpace) {
 		t.Errorf("a disk that fills up: %v", err)
 	}

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -76,10 +77,10 @@ func TestFailedRestoreLeavesNoDirectory(t *testing.T) {
 
 	// The disk fills up at each check in turn, until the restore needs no further one.
 	for allowed := 0; ; allowed++ {
-		left, target := allowed, must(cfg.Target())(t)
+		var checks atomic.Int64
+		target := must(cfg.Target())(t)
 		target.FreeBytes = func() (uint64, error) {
-			left--
-			return uint64(max(left+1, 0)) << 30, nil
+			return uint64(max(int64(allowed)-checks.Add(1)+1, 0)) << 30, nil
 		}
 		if _, err = datadir.Restore(t.Context(), path, target); err == nil {
 			if allowed < 3 {

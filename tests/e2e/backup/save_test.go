@@ -173,6 +173,7 @@ func TestSaveChecksScratchSpaceFirst(t *testing.T) {
 	disk := smallDisk{vfs.Default, new(atomic.Uint64)}
 	disk.free.Store(300 << 20) // Above the reserve for puts.
 	c := testcluster.Start(t, testcluster.Options{FS: disk}).Client()
+	must(c.Put(t.Context(), "k", "v"))(t) // The snapshot of an empty store needs no space.
 	_, err := must(pb.NewMaintenanceClient(c.ActiveConnection()).Snapshot(t.Context(), &pb.SnapshotRequest{}))(t).Recv()
 	if status.Code(err) != codes.ResourceExhausted || !strings.Contains(err.Error(), "not enough free disk space") {
 		t.Errorf("got %v", err)
@@ -202,10 +203,10 @@ func TestCancelledSaveFreesItsScratchSpace(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	must(must(pb.NewMaintenanceClient(c.ActiveConnection()).Snapshot(ctx, &pb.SnapshotRequest{}))(t).Recv())(t)
-	// The file has no name, so a crash frees it too.
-	if names := scratchFiles(); len(names) != 1 || !strings.HasSuffix(names[0], "(deleted)") {
+	// The files of the rows and of their sizes have no names, so a crash frees them too.
+	if names := scratchFiles(); len(names) != 2 || !strings.HasSuffix(names[0], "(deleted)") || !strings.HasSuffix(names[1], "(deleted)") {
 		t.Errorf("scratch files during the stream: %q", names)
 	}
 	cancel()
-	testcluster.Wait(t, func() string { return "the scratch file to be closed" }, func() bool { return len(scratchFiles()) == 0 })
+	testcluster.Wait(t, func() string { return "the scratch files to be closed" }, func() bool { return len(scratchFiles()) == 0 })
 }
