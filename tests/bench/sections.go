@@ -105,9 +105,9 @@ var sections = []section{
 	},
 	{
 		name: "everyday", run: rates.Everyday,
-		full:  harness.Sizes{Rounds: 3, Keys: 1000, Time: 6 * second, Period: 60 * second},
-		quick: harness.Sizes{Rounds: 1, Keys: 600, Time: second, Period: second},
-		plan:  func(s harness.Sizes) time.Duration { return 15*second + s.Period + times(s, 4, s.Time) },
+		full:  harness.Sizes{Rounds: 3, Keys: 1000, Settle: 90 * second, Time: 6 * second, Period: 60 * second},
+		quick: harness.Sizes{Rounds: 1, Keys: 600, Settle: second, Time: second, Period: second},
+		plan:  func(s harness.Sizes) time.Duration { return 5*second + s.Settle + s.Period + times(s, 4, s.Time) },
 	},
 	{
 		name: "small-member", run: rates.SmallMember,

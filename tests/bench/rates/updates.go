@@ -83,11 +83,10 @@ type watched struct {
 	updates, events atomic.Int64
 }
 
-// Everyday measures Sizes.Time of updates at each of two low rates, and as long without any after a pause of Sizes.Period.
+// Everyday measures updates at low rates: for Sizes.Settle on a new cluster, which takes in its first scrub, and then for Sizes.Time
+// at two other rates. After a pause of Sizes.Period it measures as long without any.
 func Everyday(ctx context.Context, r *harness.Run) error {
-	// The first of the daily scrubs would fall into the measurement.
-	spec := harness.Spec{HawserFlags: []string{"--scrub-interval", "0"}}
-	return r.AtOnce(ctx, spec.Rivals(), func(clusters []*harness.Cluster) error {
+	return r.AtOnce(ctx, harness.Spec{}.Rivals(), func(clusters []*harness.Cluster) error {
 		var watching sync.WaitGroup
 		defer watching.Wait()
 		ctx, fail := context.WithCancelCause(ctx)
@@ -104,21 +103,12 @@ func Everyday(ctx context.Context, r *harness.Run) error {
 			}
 			all = append(all, w)
 		}
+		if err := measureAll(ctx, r, all, 100, r.Settle, " on a new cluster"); err != nil {
+			return err
+		}
 		for _, rate := range []int{300, 10} {
-			// A member that idles between its turns returns memory and must take it again, so the clusters run at once if the machine has room.
-			atOnce := 1
-			if rate*len(all) <= 100*runtime.NumCPU() {
-				atOnce = len(all)
-			}
 			for range r.Rounds {
-				err := harness.Each(ctx, atOnce, len(all), func(ctx context.Context, slot, i int) error {
-					// The requests of clusters that run at once alternate.
-					if err := harness.Pause(ctx, time.Second*time.Duration(slot)/time.Duration(rate*atOnce)); err != nil {
-						return err
-					}
-					return all[i].measure(ctx, r, rate)
-				})
-				if err != nil {
+				if err := measureAll(ctx, r, all, rate, r.Time, ""); err != nil {
 					return err
 				}
 			}
@@ -127,10 +117,26 @@ func Everyday(ctx context.Context, r *harness.Run) error {
 	})
 }
 
-// fill writes each key twelve times, so that the servers have touched their memory. It returns the last revision.
+// measureAll measures each cluster at a rate for a duration. when ends the names of the rows.
+func measureAll(ctx context.Context, r *harness.Run, all []*watched, rate int, d time.Duration, when string) error {
+	// A member that idles between its turns returns memory and must take it again, so the clusters run at once if the machine has room.
+	atOnce := 1
+	if rate*len(all) <= 100*runtime.NumCPU() {
+		atOnce = len(all)
+	}
+	return harness.Each(ctx, atOnce, len(all), func(ctx context.Context, slot, i int) error {
+		// The requests of clusters that run at once alternate.
+		if err := harness.Pause(ctx, time.Second*time.Duration(slot)/time.Duration(rate*atOnce)); err != nil {
+			return err
+		}
+		return all[i].measure(ctx, r, rate, d, fmt.Sprintf("at %d a second%s", rate, when))
+	})
+}
+
+// fill writes each key once, and returns the last revision.
 func (w *watched) fill(ctx context.Context) (int64, error) {
-	err := harness.Each(ctx, fewClients, 12*w.keys, func(ctx context.Context, _, i int) error {
-		return harness.Put(ctx, w.Pool[0], harness.Key(i%w.keys), objectBytes)
+	err := harness.Each(ctx, fewClients, w.keys, func(ctx context.Context, _, i int) error {
+		return harness.Put(ctx, w.Pool[0], harness.Key(i), objectBytes)
 	})
 	if err != nil {
 		return 0, err
@@ -138,11 +144,11 @@ func (w *watched) fill(ctx context.Context) (int64, error) {
 	return harness.Revision(ctx, w.Pool[0])
 }
 
-// measure updates keys at a rate, through all members in turn, until every watcher has all events.
-func (w *watched) measure(ctx context.Context, r *harness.Run, rate int) error {
+// measure updates keys at a rate, through all members in turn, until every watcher has all events. load ends the names of the rows.
+func (w *watched) measure(ctx context.Context, r *harness.Run, rate int, d time.Duration, load string) error {
 	var puts harness.Samples
 	m, err := w.Measure(func() (harness.Measured, error) {
-		m, err := harness.Pace(ctx, rate, r.Time, func(ctx context.Context, _ int) error { return w.update(ctx, &puts) })
+		m, err := harness.Pace(ctx, rate, d, func(ctx context.Context, _ int) error { return w.update(ctx, &puts) })
 		if err != nil {
 			return m, err
 		}
@@ -156,8 +162,8 @@ func (w *watched) measure(ctx context.Context, r *harness.Run, rate int) error {
 	if err != nil {
 		return err
 	}
-	r.Compare(w.Name, fmt.Sprintf("CPU per update, at %d a second", rate), m.Micros()/1000, harness.Millis)
-	r.Compare(w.Name, fmt.Sprintf("Median put, at %d a second", rate), puts.Take().Millis(0.5), harness.Millis)
+	r.Compare(w.Name, "CPU per update, "+load, m.Micros()/1000, harness.Millis)
+	r.Compare(w.Name, "Median put, "+load, puts.Take().Millis(0.5), harness.Millis)
 	return nil
 }
 
