@@ -9,7 +9,7 @@ import (
 // startScrub starts the checks of this node's replicas, part by part, at a pace that fits the store and the machine.
 func startScrub(g *background.Group, c *Core) {
 	local, checker := &c.Integrity.Scrub, checkClientOf(c.Frontend)
-	local.Start(g, c.NodeID, c.cfg.ScrubInterval, func(t *background.Task, rangeID uint64, from []byte) ([]byte, error) {
+	local.Start(g, c.NodeID, c.cfg.ScrubInterval, c.founded, func(t *background.Task, rangeID uint64, from []byte) ([]byte, error) {
 		span, err := local.Part(t, rangeID, from, c.cfg.ScrubPartBytes)
 		if err != nil {
 			return nil, err

@@ -34,6 +34,8 @@ type storage struct {
 	// marks follows the cuts, for a recovery.
 	marks   recovery.Marks
 	scratch *scratchPlace
+	// founded is set if this start has made the node a founder of an empty cluster.
+	founded bool
 }
 
 // openStorage migrates an engine's data or bootstraps it, and reads who the node is.
@@ -51,6 +53,7 @@ func openStorage(cfg *CoreConfig, e *engine.Engine) (_ *storage, err error) {
 	if s.MVCC, err = s.Integrity.Index.OpenStore(node, cfg.MVCC); err != nil {
 		return nil, s.explain("open the engine", err)
 	}
+	wasNew := e.IsNew()
 	s.founding, err = datadir.Bootstrap{
 		Engine: e, Cluster: cfg.Founding, Boundaries: cfg.Boundaries, Explain: s.explain, Logger: cfg.Logger,
 		FlagsNodeID: func() uint64 { _, id := cfg.Engine.NewIDs(); return id },
@@ -58,6 +61,7 @@ func openStorage(cfg *CoreConfig, e *engine.Engine) (_ *storage, err error) {
 	if err != nil {
 		return nil, err
 	}
+	s.founded = wasNew && s.founding.Joined == nil
 	if s.incarnation, err = membership.OpenIncarnation(s.DB, cfg.Random); err != nil {
 		return nil, s.explain("incarnation", err)
 	}

@@ -38,10 +38,10 @@ type Scrub struct {
 	m *Monitor
 }
 
-// Start starts the tasks that check each key once per interval. check checks the part of a range that begins at a key,
-// and returns its end.
-func (s *Scrub) Start(g *background.Group, nodeID uint64, interval time.Duration, check func(t *background.Task, rangeID uint64, from []byte) ([]byte, error)) {
-	ScrubSchedule{NodeID: nodeID, Interval: interval, Journal: s.Journal, Replicas: s.Replicas, Shared: s.Shared, Check: check}.Start(g)
+// Start starts the tasks that check each key once per interval. founded is that of ScrubSchedule. check checks the part of
+// a range that begins at a key, and returns its end.
+func (s *Scrub) Start(g *background.Group, nodeID uint64, interval time.Duration, founded bool, check func(t *background.Task, rangeID uint64, from []byte) ([]byte, error)) {
+	ScrubSchedule{NodeID: nodeID, Interval: interval, Founded: founded, Journal: s.Journal, Replicas: s.Replicas, Shared: s.Shared, Check: check}.Start(g)
 }
 
 // StartGovernor starts the task that paces the checks to cover storedBytes per interval, with at most maxShare of one core.

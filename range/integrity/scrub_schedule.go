@@ -18,7 +18,7 @@ import (
 // those before it some time to begin.
 
 const (
-	// maxPoll is the time between two searches for work, and from the start to the first.
+	// maxPoll is the time between two searches for work, and from the start to the first unless the cluster is new.
 	maxPoll = time.Minute
 	// maxGrace is how long a voter leaves a range to the one before it.
 	maxGrace = 5 * time.Minute
@@ -33,7 +33,10 @@ type ScrubSchedule struct {
 	NodeID uint64
 	// Interval is the time between two checks of a key. Zero or less turns the scrub off.
 	Interval time.Duration
-	Journal  *ScrubJournal
+	// Founded is set if the cluster has begun without data at this start. No key is older than that, so each is
+	// checked within an interval although the first pass waits for half of one.
+	Founded bool
+	Journal *ScrubJournal
 	// Replicas returns the local replicas that serve, in key order.
 	Replicas func() []*rangepb.RangeDescriptor
 	// Check checks a part that begins at a key, records it in the journals, and returns its end.
@@ -47,14 +50,19 @@ func (s ScrubSchedule) Start(g *background.Group) {
 	if s.Interval <= 0 {
 		return
 	}
-	poll, started := min(s.Interval/2, maxPoll), g.Now()
+	poll := min(s.Interval/2, maxPoll)
+	first := poll
+	if s.Founded {
+		first = s.Interval / 2
+	}
+	started := g.Now().Add(first - poll) // The voters' turns count from here.
 	g.Go(func(t *background.Task) {
-		for t.Sleep(poll) {
+		for pause := first; t.Sleep(pause); pause = poll {
 			s.round(t, started)
 		}
 	})
 	g.Go(func(t *background.Task) {
-		for t.Sleep(poll) {
+		for pause := first; t.Sleep(pause); pause = poll {
 			if !s.dueAt(s.Journal.sharedTimes(), t.Now()).After(t.Now()) {
 				// It cannot be resumed, and frequent restarts must not have it take the ranges' budget.
 				s.Journal.recordShared(t.Now(), false)

@@ -176,3 +176,37 @@ func TestAGrowingRangeHoldsUpNoOther(t *testing.T) {
 }
 
 func noRest(time.Duration) time.Duration { return 0 }
+
+// Data that was there at the start may be of any age. That of a new cluster is not, and one voter checks it in time.
+func TestOnlyANewClusterWaitsForItsFirstPass(t *testing.T) {
+	const interval = 24 * time.Hour
+	ranges := []*rangepb.RangeDescriptor{{RangeId: 1, Replicas: []*rangepb.Replica{{NodeId: 1}, {NodeId: 2}, {NodeId: 3}}}}
+	for founded, want := range map[bool]time.Duration{false: maxPoll, true: interval / 2} {
+		bubble.Test(t, func(t *testing.T) {
+			j := &ScrubJournal{guard: func(func() error) error { return nil }}
+			j.mu.parts = []part{{}}
+			began, checks := time.Now(), make(chan time.Duration, 100)
+			s := ScrubSchedule{
+				Interval: interval, Founded: founded, Journal: j, Replicas: func() []*rangepb.RangeDescriptor { return ranges },
+				Shared: func(t *background.Task) error { return nil },
+				Check: func(t *background.Task, _ uint64, _ []byte) ([]byte, error) {
+					checks <- t.Now().Sub(began)
+					t.Sleep(time.Second)
+					j.Record(rangepb.Span{}, t.Now(), true)
+					return nil, nil
+				},
+			}
+			runFor(interval, func(g *background.Group) {
+				for s.NodeID = 1; s.NodeID <= 3; s.NodeID++ {
+					s.Start(g)
+				}
+			})
+			if len(checks) != 1 {
+				t.Fatalf("founded %t: %d checks in the first interval", founded, len(checks))
+			}
+			if got, shared := <-checks, time.Unix(0, j.sharedTimes().passed).Sub(began); got != want || shared != want {
+				t.Errorf("founded %t: the range was checked after %v and the shared state after %v, want %v", founded, got, shared, want)
+			}
+		})
+	}
+}

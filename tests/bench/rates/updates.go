@@ -83,7 +83,7 @@ type watched struct {
 	updates, events atomic.Int64
 }
 
-// Everyday measures updates at low rates: for Sizes.Settle on a new cluster, which takes in its first scrub, and then for Sizes.Time
+// Everyday measures updates at low rates: for Sizes.Settle on a new cluster, and then for Sizes.Time
 // at two other rates. After a pause of Sizes.Period it measures as long without any.
 func Everyday(ctx context.Context, r *harness.Run) error {
 	return r.AtOnce(ctx, harness.Spec{}.Rivals(), func(clusters []*harness.Cluster) error {
