@@ -173,9 +173,11 @@ var sections = []section{
 	},
 	{
 		name: "capped-cpu", run: scaling.CappedCPU,
-		full:  harness.Sizes{Rounds: 1, Keys: 20_000, Time: 2 * minute, Period: 30 * second},
-		quick: harness.Sizes{Rounds: 1, Keys: 1000, Time: 5 * second, Period: 4 * second},
-		plan:  func(s harness.Sizes) time.Duration { return times(s, 4, 12*second+s.Time) },
+		full:  harness.Sizes{Rounds: 1, Keys: 20_000, MB: 4096, Settle: 40 * second, Time: 50 * second, Period: 25 * second},
+		quick: harness.Sizes{Rounds: 1, Keys: 1000, MB: 4, Settle: second, Time: 2 * second, Period: 1800 * time.Millisecond},
+		plan: func(s harness.Sizes) time.Duration {
+			return times(s, 1, minute+time.Duration(s.MB)*50*time.Millisecond+s.Settle+7*s.Time)
+		},
 	},
 	{
 		name: "capped-links", run: scaling.CappedLinks, isolated: true,

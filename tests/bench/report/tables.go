@@ -76,6 +76,11 @@ func (s section) Cell(name, column string) (cell, error) {
 	return cell{}, fmt.Errorf("the section %s has no figure %q", s.Section, name)
 }
 
+// Has reports whether some figure has a column.
+func (s section) Has(column string) bool {
+	return slices.ContainsFunc(s.Figures, func(f harness.Figure) bool { return f.Cells[column] != harness.Cell{} })
+}
+
 // Amount renders the median with its unit.
 func (c cell) Amount() string {
 	if !c.Value.Known() {
@@ -192,10 +197,13 @@ func (s section) Headline(name, column string) (string, error) {
 	return base.Amount() + " | " + c.Amount() + " | " + c.Relative(), err
 }
 
-// Gain renders the least and the greatest factor between two columns, over all figures.
+// Gain renders the least and the greatest factor between two columns, over all figures that have a ratio.
 func (s section) Gain(from, to string) string {
 	var factors []float64
 	for _, f := range s.Figures {
+		if !f.Cells[from].Ratio.Known() {
+			continue
+		}
 		_, before, _ := f.Cells[from].Ratio.Numbers()
 		_, after, _ := f.Cells[to].Ratio.Numbers()
 		factors = append(factors, after/before)

@@ -1,5 +1,5 @@
 // Package scaling measures what more members gain. It makes the members the bottleneck, by capping each one's CPU or link,
-// so that one machine can show that. Its sections begin with one range of Sizes.Keys keys, load each cluster for
+// so that one machine can show that. Its sections begin with one range, send requests for Sizes.Keys keys to each cluster for
 // Sizes.Time, and measure the last Sizes.Period.
 package scaling
 
@@ -8,7 +8,6 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"sync"
 	"time"
 
@@ -16,7 +15,6 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/hawser-kv/hawser/tests/bench/harness"
-	"github.com/hawser-kv/hawser/tests/support/processes"
 )
 
 // requestLimit is above the servers' own request timeout.
@@ -30,6 +28,8 @@ type work struct {
 	valueBytes int
 	// watchers is how many clients watch all keys.
 	watchers int
+	// proxied requests go through the cluster's proxy.
+	proxied bool
 }
 
 func put(ctx context.Context, conn *grpc.ClientConn, keys, valueBytes int) (bool, error) {
@@ -58,79 +58,17 @@ func update(ctx context.Context, conn *grpc.ClientConn, keys, valueBytes int) (b
 	return resp.GetSucceeded(), err
 }
 
-// layouts returns three members of etcd, and Hawser's clusters of the given sizes. Their timers suit slow members.
+// slowTimers are the flags for members whose messages can take seconds.
+var slowTimers = []string{"--heartbeat-interval", "300", "--election-timeout", "3000"}
+
+// layouts returns three members of etcd, and Hawser's clusters of the given sizes. All keep three copies of a key.
 func layouts(spec harness.Spec, sizes ...int) []harness.Spec {
-	spec.Flags = []string{"--heartbeat-interval", "300", "--election-timeout", "3000"}
 	spec.HawserFlags = []string{"--replicas", "3"}
 	specs := []harness.Spec{spec.Named(harness.Etcd)}
 	for _, spec.Members = range sizes {
 		specs = append(specs, spec.Named(fmt.Sprint(spec.Members, " members")))
 	}
 	return specs
-}
-
-// cpuShare is the part of a core that a rationed member has.
-const cpuShare = 0.09
-
-var smallPuts = work{name: "Puts of 256 B", request: put, valueBytes: 256}
-
-// CappedCPU gives each member 9% of a core.
-func CappedCPU(ctx context.Context, r *harness.Run) error {
-	spec := harness.Spec{Launcher: func(binary string) (string, error) {
-		dir, err := os.MkdirTemp(r.Dir, "launcher-")
-		if err != nil {
-			return "", err
-		}
-		return Launcher(dir, binary, cpuShare)
-	}}
-	works := []work{
-		smallPuts,
-		{name: "Guarded updates of 2 KB, with three watchers", request: update, valueBytes: 2048, watchers: 3},
-		{name: "Transactions of two small puts", request: putTwo, valueBytes: 256},
-		{name: "Gets", request: get, valueBytes: 256},
-	}
-	return eachWork(ctx, r, layouts(spec, 3, 9), works, func(all []*harness.Cluster, w work) error {
-		return saturateRationed(ctx, r, all, w)
-	})
-}
-
-// saturateRationed is saturate while each member has cpuShare.
-func saturateRationed(ctx context.Context, r *harness.Run, all []*harness.Cluster, w work) error {
-	const clients = 64
-	var members []*processes.Member
-	for _, c := range all {
-		members = append(members, c.Members...)
-	}
-	var rationing sync.WaitGroup
-	defer rationing.Wait()
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	rationing.Go(func() { cancel(Ration(ctx, cpuShare, members)) })
-	return saturate(ctx, r, all, w, clients)
-}
-
-// RelativeRate is the figure of LargeBesideTiny.
-const RelativeRate = "Puts with a large store, relative to a tiny one"
-
-// LargeBesideTiny compares the puts of CappedCPU on two clusters of nine members, one of which also holds Sizes.MB.
-func LargeBesideTiny(ctx context.Context, r *harness.Run) error {
-	// The members get their quota after the fill, so that its copies do not crawl.
-	spec := layouts(harness.Spec{Launcher: func(binary string) (string, error) { return Launcher(r.Dir, binary, 1) }}, 9)[1]
-	return eachWork(ctx, r, []harness.Spec{spec.Named("large"), spec.Named("tiny")}, []work{smallPuts}, func(all []*harness.Cluster, w work) error {
-		if err := fillAndRest(ctx, all[0], r.MB); err != nil {
-			return err
-		}
-		if err := restartWithQuota(ctx, r.Dir, r.Hawser, cpuShare, all...); err != nil {
-			return err
-		}
-		if err := saturateRationed(ctx, r, all, w); err != nil {
-			return err
-		}
-		large, _ := r.Values("large", w.name)
-		tiny, _ := r.Values("tiny", w.name)
-		r.Compare(harness.Hawser, RelativeRate, 100*harness.Median(large)/harness.Median(tiny), "% of the puts"+harness.PerSecond)
-		return nil
-	})
 }
 
 // CappedLinks lets each member send 8 Mbit/s, from Sizes.Settle after the fill. The largest cluster
@@ -150,9 +88,10 @@ func CappedLinks(ctx context.Context, r *harness.Run) error {
 				}
 			}
 		}
-		return saturate(ctx, r, all, w, clients)
+		_, err := saturate(ctx, r, all, w, clients)
+		return err
 	}
-	specs := layouts(harness.Spec{Isolated: true}, 3, 6, 12)
+	specs := layouts(harness.Spec{Isolated: true, Flags: slowTimers}, 3, 6, 12)
 	largest := len(specs) - 1
 	if err := eachWork(ctx, r, specs[:largest], works, measure); err != nil {
 		return err
@@ -168,10 +107,8 @@ func eachWork(ctx context.Context, r *harness.Run, specs []harness.Spec, works [
 				continue
 			}
 			err := r.AtOnce(ctx, specs, func(all []*harness.Cluster) error {
-				for _, c := range all {
-					if _, err := harness.Fill(ctx, c.Pool, r.Keys, harness.Key, w.valueBytes, harness.Value); err != nil {
-						return fmt.Errorf("%s: %w", c.Name, err)
-					}
+				if err := fillKeys(ctx, all, r.Keys, w); err != nil {
+					return err
 				}
 				return measure(all, w)
 			})
@@ -183,26 +120,40 @@ func eachWork(ctx context.Context, r *harness.Run, specs []harness.Spec, works [
 	return nil
 }
 
+// fillKeys stores the keys of a work in each cluster.
+func fillKeys(ctx context.Context, all []*harness.Cluster, keys int, w work) error {
+	for _, c := range all {
+		if _, err := harness.Fill(ctx, c.Conns, keys, harness.Key, w.valueBytes, harness.Value); err != nil {
+			return fmt.Errorf("%s: %w", c.Name, err)
+		}
+	}
+	return nil
+}
+
 // load has the outcomes of the clients of one cluster, and the events of its watchers.
 type load struct{ requests, events harness.Tally }
 
 // start starts the watchers, and a number of clients for each member. They run until ctx ends.
 func (l *load) start(ctx context.Context, tasks *sync.WaitGroup, c *harness.Cluster, w work, keys, clients int) error {
-	revision, err := harness.Revision(ctx, c.Pool[0])
+	pool := harness.Pool(c.Conns)
+	if w.proxied {
+		pool = c.Pool
+	}
+	revision, err := harness.Revision(ctx, pool[0])
 	if err != nil {
 		return err
 	}
 	for i := range w.watchers {
 		tasks.Go(func() {
 			got := func(events int) { l.events.Add(harness.Counts{Operations: events}) }
-			l.requests.Fail(ctx, harness.WatchAll(ctx, c.Pool[i*len(c.Pool)/w.watchers], revision, got))
+			l.requests.Fail(ctx, harness.WatchAll(ctx, pool[i*len(pool)/w.watchers], revision, got))
 		})
 	}
-	for client := range clients * len(c.Pool) {
+	for client := range clients * len(c.Members) {
 		tasks.Go(func() {
 			for ctx.Err() == nil {
 				call, cancel := context.WithTimeout(ctx, requestLimit)
-				counts, err := w.request(call, c.Pool.Conn(client), keys, w.valueBytes)
+				counts, err := w.request(call, pool.Conn(client), keys, w.valueBytes)
 				cancel()
 				if err != nil {
 					l.requests.Fail(ctx, err)
@@ -216,7 +167,8 @@ func (l *load) start(ctx context.Context, tasks *sync.WaitGroup, c *harness.Clus
 }
 
 // saturate loads all clusters, and records their rates in the last period. It notes whatever qualifies those.
-func saturate(ctx context.Context, r *harness.Run, all []*harness.Cluster, w work, clients int) error {
+// It returns the part of a core that each member of each cluster has used in that period.
+func saturate(ctx context.Context, r *harness.Run, all []*harness.Cluster, w work, clients int) (cores [][]float64, _ error) {
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
 	ctx, cancel := context.WithCancel(ctx)
@@ -224,11 +176,11 @@ func saturate(ctx context.Context, r *harness.Run, all []*harness.Cluster, w wor
 	loads := make([]load, len(all))
 	for i, c := range all {
 		if err := loads[i].start(ctx, &tasks, c, w, r.Keys, clients); err != nil {
-			return err
+			return nil, err
 		}
 	}
 	if err := harness.Pause(ctx, r.Time-r.Period); err != nil {
-		return err
+		return nil, err
 	}
 	for i, c := range all {
 		loads[i].events.Take()
@@ -238,16 +190,16 @@ func saturate(ctx context.Context, r *harness.Run, all []*harness.Cluster, w wor
 	}
 	began := time.Now()
 	before, errBefore := harness.ReadTicks()
-	errPause := harness.Pause(ctx, r.Period)
+	cores, errCores := coresDuring(ctx, all, r.Period)
 	after, errAfter := harness.ReadTicks()
-	if err := cmp.Or(errPause, errBefore, errAfter); err != nil {
-		return err
+	if err := cmp.Or(errCores, errBefore, errAfter); err != nil {
+		return nil, err
 	}
 	seconds := time.Since(began).Seconds()
 	for i, c := range all {
 		done, events := loads[i].requests.Take(), loads[i].events.Take().Operations
 		if done.Operations == 0 {
-			return fmt.Errorf("no request to %s succeeded: %v", c.Name, done.Failures)
+			return nil, fmt.Errorf("no request to %s succeeded: %v", c.Name, done.Failures)
 		}
 		r.Compare(c.Name, w.name, float64(done.Operations)/seconds, harness.PerSecond)
 		if rejected, failed := done.Failed(); rejected+failed > 0 {
@@ -260,5 +212,21 @@ func saturate(ctx context.Context, r *harness.Run, all []*harness.Cluster, w wor
 	if idle, _ := after.Since(before); idle < 0.02 {
 		r.Note("The machine had no CPU left during the row %q, so its rates may be too low.", w.name)
 	}
-	return nil
+	return cores, nil
+}
+
+// coresDuring waits for a period, and returns the part of a core that each member of each cluster has used in it.
+func coresDuring(ctx context.Context, all []*harness.Cluster, period time.Duration) ([][]float64, error) {
+	cores := make([][]float64, len(all))
+	err := harness.Together(ctx, len(all), func(ctx context.Context, i int) error {
+		began := time.Now()
+		before, errBefore := all[i].Usages()
+		errPause := harness.Pause(ctx, period)
+		after, errAfter := all[i].Usages()
+		for m := range all[i].Members {
+			cores[i] = append(cores[i], (after[m].CPU-before[m].CPU).Seconds()/time.Since(began).Seconds())
+		}
+		return cmp.Or(errPause, errBefore, errAfter)
+	})
+	return cores, err
 }

@@ -66,6 +66,27 @@ func fillAndRest(ctx context.Context, c *harness.Cluster, mib int) error {
 	return err
 }
 
+// addBallast stores some MiB of values that no load uses, and waits until no range has changed for a time.
+// They lie in heaps among the namespaces, so that hardly any of etcd's pages has both large and small values.
+func addBallast(ctx context.Context, c *harness.Cluster, mib int, still time.Duration) error {
+	// etcd keeps its last thousands of requests in memory, so these are smaller than largeValueBytes.
+	const heaps, valueBytes, clients = 100, 64 << 10, 32
+	err := harness.Each(ctx, clients, mib<<20/valueBytes, func(ctx context.Context, client, i int) error {
+		key := fmt.Appendf(harness.Namespace(i%heaps*harness.Namespaces/heaps), "large-%09d", i)
+		return putPatiently(ctx, harness.Pool(c.Conns).Conn(client), key, sparseValue(valueBytes))
+	})
+	if err != nil {
+		return fmt.Errorf("filling %s: %w", c.Name, err)
+	}
+	harness.Say("%s is filled.", c.Name)
+	if c.Name == harness.Etcd {
+		return nil
+	}
+	st, err := awaitRestFor(ctx, c, still)
+	harness.Say("%s rests with %d ranges.", c.Name, st.GetRanges())
+	return err
+}
+
 // restartWithQuota changes the CPU quota of clusters whose launcher is in dir.
 func restartWithQuota(ctx context.Context, dir, hawser string, share float64, all ...*harness.Cluster) error {
 	binary, err := harness.Binary(harness.Hawser, hawser)
@@ -105,7 +126,12 @@ func layoutOf(ranges *adminpb.ListRangesResponse) (text string, steady bool) {
 }
 
 // awaitRest returns the status once all members have caught up, and no range has changed for stillTime.
-func awaitRest(ctx context.Context, c *harness.Cluster) (st *adminpb.ClusterStatusResponse, _ error) {
+func awaitRest(ctx context.Context, c *harness.Cluster) (*adminpb.ClusterStatusResponse, error) {
+	return awaitRestFor(ctx, c, stillTime)
+}
+
+// awaitRestFor is awaitRest with another time.
+func awaitRestFor(ctx context.Context, c *harness.Cluster, still time.Duration) (st *adminpb.ClusterStatusResponse, _ error) {
 	var last string
 	var changed time.Time
 	err := harness.Retry(ctx, time.Second, func() error {
@@ -121,7 +147,7 @@ func awaitRest(ctx context.Context, c *harness.Cluster) (st *adminpb.ClusterStat
 		if layout != last || !steady || behind || st.GetJobs() > 0 {
 			last, changed = layout, time.Now()
 		}
-		if time.Since(changed) < stillTime {
+		if time.Since(changed) < still {
 			return fmt.Errorf("not at rest: %s; %v", layout, st.Problems)
 		}
 		return nil
