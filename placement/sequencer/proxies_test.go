@@ -18,9 +18,12 @@ type withProxy struct {
 
 const proxyID = 99
 
-func newWithProxy() *withProxy {
+// newWithProxy returns a sequencer on node 1. members are those on record.
+func newWithProxy(members ...*placementpb.Node) *withProxy {
+	bootstrap := meta.NewBootstrap(1, nil, []*rangepb.Replica{{NodeId: 1, ReplicaId: 1}})
+	bootstrap.Nodes = members
 	s := &withProxy{Sequencer: New(Config{
-		Bootstrap: meta.NewBootstrap(1, nil, []*rangepb.Replica{{NodeId: 1, ReplicaId: 1}}),
+		Bootstrap: bootstrap,
 		NewSecret: func() []byte { return make([]byte, placementpb.TokenSecretBytes) },
 	})}
 	s.SetVoters(true, nil)
@@ -117,5 +120,21 @@ func TestProxyIsForgottenAndCannotCommit(t *testing.T) {
 	s.from(proxyID, &placementpb.ToSequencer{Body: &placementpb.ToSequencer_TxnCommit{TxnCommit: &placementpb.TxnCommit{Owner: abort.Owner}}})
 	if len(s.other) != 1 || s.other[0].Body != nil {
 		t.Errorf("a commit of the old session got %v, want a request to subscribe", s.other)
+	}
+}
+
+func TestRelaxedCutsAreFewerWhileCPUIsShort(t *testing.T) {
+	s := newWithProxy(&placementpb.Node{NodeId: 1, PeerUrls: []string{"1"}})
+	s.from(proxyID, &placementpb.ToSequencer{Body: &placementpb.ToSequencer_CutPace{CutPace: &placementpb.CutPace{Relaxed: true}}})
+	report := &placementpb.StoreReport{Utilization: &placementpb.Utilization{Cpu: 100}}
+	s.from(1, &placementpb.ToSequencer{Body: &placementpb.ToSequencer_StoreReport{StoreReport: report}})
+	s.Tick()
+	s.TickLeases()
+	s.cuts = nil
+	for range 20 {
+		s.from(1, &placementpb.ToSequencer{Body: &placementpb.ToSequencer_Grant{Grant: &placementpb.GrantRequest{RangeId: 1, Epoch: 1, Term: 1, Count: 1}}})
+	}
+	if len(s.cuts) != 1 {
+		t.Errorf("%d cuts in a tick", len(s.cuts))
 	}
 }
