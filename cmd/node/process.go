@@ -17,6 +17,7 @@ import (
 	"github.com/hawser-kv/hawser/cmd/tlsport"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/batching"
 	"github.com/hawser-kv/hawser/internal/capacity/workbudget"
 	"github.com/hawser-kv/hawser/internal/inprocess"
 	"github.com/hawser-kv/hawser/internal/logging"
@@ -90,7 +91,8 @@ func newProcess(cfg Config) (_ *process, err error) {
 	}
 	n.serving, n.endServing = context.WithCancel(context.Background())
 	n.machine, n.cpuQuota, n.cpuTime, n.hasMemory = machineOf(&cfg), capacity.CgroupCores(os.DirFS("/")), cpuTimePerCore, n.hasMemoryForFiles
-	n.budget = workbudget.New(background.Uptime, &n.monitor, min(float64(n.machine.Cores), n.cpuQuota))
+	cores := min(float64(n.machine.Cores), n.cpuQuota)
+	n.pacer, n.budget = batching.NewPacer(&n.monitor, cfg.ElectionTimeout, cores), workbudget.New(background.Uptime, &n.monitor, cores)
 	if cfg.Embedded {
 		n.endpoint = inprocess.NewEndpoint("embedded")
 		n.startDir, _ = os.Getwd() // Without one, a relative path fails when it is used.

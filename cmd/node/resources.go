@@ -35,7 +35,7 @@ type Resources struct {
 // NewResources returns those of a small machine that is never busy. A process then describes its own.
 func NewResources(electionTimeout time.Duration) *Resources {
 	r := &Resources{cpuTime: func() time.Duration { return 0 }, hasMemory: func(int64) bool { return true }}
-	r.pacer, r.budget = batching.NewPacer(&r.monitor, electionTimeout), workbudget.New(background.Uptime, &r.monitor, 0)
+	r.pacer, r.budget = batching.NewPacer(&r.monitor, electionTimeout, 1), workbudget.New(background.Uptime, &r.monitor, 0)
 	return r
 }
 

@@ -475,7 +475,9 @@ type WriteRequest struct {
 	Delegated bool `protobuf:"varint,9,opt,name=delegated,proto3" json:"delegated,omitempty"`
 	// age_ms is how much of the request's timeout had passed when it was sent. A node with a full link
 	// holds it that much less.
-	AgeMs         uint32 `protobuf:"varint,12,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`
+	AgeMs uint32 `protobuf:"varint,12,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`
+	// point spares a delegated get its query. A node that ignores it asks the sequencer itself.
+	Point         *ReadPoint `protobuf:"bytes,13,opt,name=point,proto3" json:"point,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -611,6 +613,13 @@ func (x *WriteRequest) GetAgeMs() uint32 {
 	return 0
 }
 
+func (x *WriteRequest) GetPoint() *ReadPoint {
+	if x != nil {
+		return x.Point
+	}
+	return nil
+}
+
 type isWriteRequest_Request interface {
 	isWriteRequest_Request()
 }
@@ -646,6 +655,84 @@ func (*WriteRequest_Range) isWriteRequest_Request() {}
 
 func (*WriteRequest_RevokeLease) isWriteRequest_Request() {}
 
+// ReadPoint is the sequencer's answer for one range (R5), to a query that was made after the get had arrived.
+type ReadPoint struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	RangeId   uint64                 `protobuf:"varint,1,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"`
+	Epoch     uint64                 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Revision  int64                  `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
+	Compacted int64                  `protobuf:"varint,4,opt,name=compacted,proto3" json:"compacted,omitempty"`
+	// mark is the m of the range.
+	Mark          int64 `protobuf:"varint,5,opt,name=mark,proto3" json:"mark,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadPoint) Reset() {
+	*x = ReadPoint{}
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadPoint) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadPoint) ProtoMessage() {}
+
+func (x *ReadPoint) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadPoint.ProtoReflect.Descriptor instead.
+func (*ReadPoint) Descriptor() ([]byte, []int) {
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *ReadPoint) GetRangeId() uint64 {
+	if x != nil {
+		return x.RangeId
+	}
+	return 0
+}
+
+func (x *ReadPoint) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *ReadPoint) GetRevision() int64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *ReadPoint) GetCompacted() int64 {
+	if x != nil {
+		return x.Compacted
+	}
+	return 0
+}
+
+func (x *ReadPoint) GetMark() int64 {
+	if x != nil {
+		return x.Mark
+	}
+	return 0
+}
+
 type WriteResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Failure  *Failure               `protobuf:"bytes,1,opt,name=failure,proto3" json:"failure,omitempty"`
@@ -656,14 +743,16 @@ type WriteResponse struct {
 	// stages says where the request's time went on this node (background.Stopwatch.Report).
 	Stages []uint64 `protobuf:"varint,5,rep,packed,name=stages,proto3" json:"stages,omitempty"`
 	// revoked_keys: a revoke has deleted keys, and so made its revision.
-	RevokedKeys   bool `protobuf:"varint,6,opt,name=revoked_keys,json=revokedKeys,proto3" json:"revoked_keys,omitempty"`
+	RevokedKeys bool `protobuf:"varint,6,opt,name=revoked_keys,json=revokedKeys,proto3" json:"revoked_keys,omitempty"`
+	// window_micros is 0 unless this node is short of CPU. It then asks that gets come with a point, whose query may wait so long.
+	WindowMicros  uint32 `protobuf:"varint,7,opt,name=window_micros,json=windowMicros,proto3" json:"window_micros,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *WriteResponse) Reset() {
 	*x = WriteResponse{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[6]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -675,7 +764,7 @@ func (x *WriteResponse) String() string {
 func (*WriteResponse) ProtoMessage() {}
 
 func (x *WriteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[6]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -688,7 +777,7 @@ func (x *WriteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteResponse.ProtoReflect.Descriptor instead.
 func (*WriteResponse) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{6}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *WriteResponse) GetFailure() *Failure {
@@ -733,6 +822,13 @@ func (x *WriteResponse) GetRevokedKeys() bool {
 	return false
 }
 
+func (x *WriteResponse) GetWindowMicros() uint32 {
+	if x != nil {
+		return x.WindowMicros
+	}
+	return 0
+}
+
 type WritesRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Writes        []*NumberedWrite       `protobuf:"bytes,1,rep,name=writes,proto3" json:"writes,omitempty"`
@@ -742,7 +838,7 @@ type WritesRequest struct {
 
 func (x *WritesRequest) Reset() {
 	*x = WritesRequest{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[7]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -754,7 +850,7 @@ func (x *WritesRequest) String() string {
 func (*WritesRequest) ProtoMessage() {}
 
 func (x *WritesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[7]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -767,7 +863,7 @@ func (x *WritesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WritesRequest.ProtoReflect.Descriptor instead.
 func (*WritesRequest) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{7}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *WritesRequest) GetWrites() []*NumberedWrite {
@@ -788,7 +884,7 @@ type NumberedWrite struct {
 
 func (x *NumberedWrite) Reset() {
 	*x = NumberedWrite{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[8]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -800,7 +896,7 @@ func (x *NumberedWrite) String() string {
 func (*NumberedWrite) ProtoMessage() {}
 
 func (x *NumberedWrite) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[8]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -813,7 +909,7 @@ func (x *NumberedWrite) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NumberedWrite.ProtoReflect.Descriptor instead.
 func (*NumberedWrite) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{8}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *NumberedWrite) GetNumber() uint64 {
@@ -839,7 +935,7 @@ type WritesResponse struct {
 
 func (x *WritesResponse) Reset() {
 	*x = WritesResponse{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[9]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -851,7 +947,7 @@ func (x *WritesResponse) String() string {
 func (*WritesResponse) ProtoMessage() {}
 
 func (x *WritesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[9]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -864,7 +960,7 @@ func (x *WritesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WritesResponse.ProtoReflect.Descriptor instead.
 func (*WritesResponse) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{9}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *WritesResponse) GetAnswers() []*NumberedAnswer {
@@ -887,7 +983,7 @@ type NumberedAnswer struct {
 
 func (x *NumberedAnswer) Reset() {
 	*x = NumberedAnswer{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[10]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -899,7 +995,7 @@ func (x *NumberedAnswer) String() string {
 func (*NumberedAnswer) ProtoMessage() {}
 
 func (x *NumberedAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[10]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -912,7 +1008,7 @@ func (x *NumberedAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NumberedAnswer.ProtoReflect.Descriptor instead.
 func (*NumberedAnswer) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{10}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *NumberedAnswer) GetNumber() uint64 {
@@ -947,7 +1043,7 @@ type LatchSpan struct {
 
 func (x *LatchSpan) Reset() {
 	*x = LatchSpan{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[11]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -959,7 +1055,7 @@ func (x *LatchSpan) String() string {
 func (*LatchSpan) ProtoMessage() {}
 
 func (x *LatchSpan) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[11]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -972,7 +1068,7 @@ func (x *LatchSpan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LatchSpan.ProtoReflect.Descriptor instead.
 func (*LatchSpan) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{11}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *LatchSpan) GetSpan() *KeySpan {
@@ -1004,7 +1100,7 @@ type LatchRequest struct {
 
 func (x *LatchRequest) Reset() {
 	*x = LatchRequest{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[12]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1016,7 +1112,7 @@ func (x *LatchRequest) String() string {
 func (*LatchRequest) ProtoMessage() {}
 
 func (x *LatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[12]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1029,7 +1125,7 @@ func (x *LatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LatchRequest.ProtoReflect.Descriptor instead.
 func (*LatchRequest) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{12}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *LatchRequest) GetClusterId() uint64 {
@@ -1090,7 +1186,7 @@ type LatchResponse struct {
 
 func (x *LatchResponse) Reset() {
 	*x = LatchResponse{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[13]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1102,7 +1198,7 @@ func (x *LatchResponse) String() string {
 func (*LatchResponse) ProtoMessage() {}
 
 func (x *LatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[13]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1115,7 +1211,7 @@ func (x *LatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LatchResponse.ProtoReflect.Descriptor instead.
 func (*LatchResponse) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{13}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *LatchResponse) GetFailure() *Failure {
@@ -1169,7 +1265,7 @@ type LatchesRequest struct {
 
 func (x *LatchesRequest) Reset() {
 	*x = LatchesRequest{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[14]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1181,7 +1277,7 @@ func (x *LatchesRequest) String() string {
 func (*LatchesRequest) ProtoMessage() {}
 
 func (x *LatchesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[14]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1194,7 +1290,7 @@ func (x *LatchesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LatchesRequest.ProtoReflect.Descriptor instead.
 func (*LatchesRequest) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{14}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *LatchesRequest) GetLatches() []*NumberedLatch {
@@ -1217,7 +1313,7 @@ type NumberedLatch struct {
 
 func (x *NumberedLatch) Reset() {
 	*x = NumberedLatch{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[15]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1229,7 +1325,7 @@ func (x *NumberedLatch) String() string {
 func (*NumberedLatch) ProtoMessage() {}
 
 func (x *NumberedLatch) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[15]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1242,7 +1338,7 @@ func (x *NumberedLatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NumberedLatch.ProtoReflect.Descriptor instead.
 func (*NumberedLatch) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{15}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *NumberedLatch) GetNumber() uint64 {
@@ -1275,7 +1371,7 @@ type LatchesResponse struct {
 
 func (x *LatchesResponse) Reset() {
 	*x = LatchesResponse{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[16]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1287,7 +1383,7 @@ func (x *LatchesResponse) String() string {
 func (*LatchesResponse) ProtoMessage() {}
 
 func (x *LatchesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[16]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1300,7 +1396,7 @@ func (x *LatchesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LatchesResponse.ProtoReflect.Descriptor instead.
 func (*LatchesResponse) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{16}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *LatchesResponse) GetAnswers() []*NumberedLatchAnswer {
@@ -1323,7 +1419,7 @@ type NumberedLatchAnswer struct {
 
 func (x *NumberedLatchAnswer) Reset() {
 	*x = NumberedLatchAnswer{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[17]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1335,7 +1431,7 @@ func (x *NumberedLatchAnswer) String() string {
 func (*NumberedLatchAnswer) ProtoMessage() {}
 
 func (x *NumberedLatchAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[17]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1348,7 +1444,7 @@ func (x *NumberedLatchAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NumberedLatchAnswer.ProtoReflect.Descriptor instead.
 func (*NumberedLatchAnswer) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{17}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *NumberedLatchAnswer) GetNumber() uint64 {
@@ -1383,7 +1479,7 @@ type UnlatchRequest struct {
 
 func (x *UnlatchRequest) Reset() {
 	*x = UnlatchRequest{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[18]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1395,7 +1491,7 @@ func (x *UnlatchRequest) String() string {
 func (*UnlatchRequest) ProtoMessage() {}
 
 func (x *UnlatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[18]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1408,7 +1504,7 @@ func (x *UnlatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnlatchRequest.ProtoReflect.Descriptor instead.
 func (*UnlatchRequest) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{18}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *UnlatchRequest) GetClusterId() uint64 {
@@ -1440,7 +1536,7 @@ type UnlatchResponse struct {
 
 func (x *UnlatchResponse) Reset() {
 	*x = UnlatchResponse{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[19]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1452,7 +1548,7 @@ func (x *UnlatchResponse) String() string {
 func (*UnlatchResponse) ProtoMessage() {}
 
 func (x *UnlatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[19]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1465,7 +1561,7 @@ func (x *UnlatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnlatchResponse.ProtoReflect.Descriptor instead.
 func (*UnlatchResponse) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{19}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{20}
 }
 
 type AwaitRequest struct {
@@ -1480,7 +1576,7 @@ type AwaitRequest struct {
 
 func (x *AwaitRequest) Reset() {
 	*x = AwaitRequest{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[20]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1492,7 +1588,7 @@ func (x *AwaitRequest) String() string {
 func (*AwaitRequest) ProtoMessage() {}
 
 func (x *AwaitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[20]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1505,7 +1601,7 @@ func (x *AwaitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AwaitRequest.ProtoReflect.Descriptor instead.
 func (*AwaitRequest) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{20}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *AwaitRequest) GetClusterId() uint64 {
@@ -1545,7 +1641,7 @@ type AwaitResponse struct {
 
 func (x *AwaitResponse) Reset() {
 	*x = AwaitResponse{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[21]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1557,7 +1653,7 @@ func (x *AwaitResponse) String() string {
 func (*AwaitResponse) ProtoMessage() {}
 
 func (x *AwaitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[21]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1570,7 +1666,7 @@ func (x *AwaitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AwaitResponse.ProtoReflect.Descriptor instead.
 func (*AwaitResponse) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{21}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *AwaitResponse) GetFailure() *Failure {
@@ -1604,7 +1700,7 @@ type ReadOp struct {
 
 func (x *ReadOp) Reset() {
 	*x = ReadOp{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[22]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1616,7 +1712,7 @@ func (x *ReadOp) String() string {
 func (*ReadOp) ProtoMessage() {}
 
 func (x *ReadOp) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[22]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1629,7 +1725,7 @@ func (x *ReadOp) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadOp.ProtoReflect.Descriptor instead.
 func (*ReadOp) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{22}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ReadOp) GetSpan() *KeySpan {
@@ -1705,7 +1801,7 @@ type ReadRequest struct {
 
 func (x *ReadRequest) Reset() {
 	*x = ReadRequest{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[23]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1717,7 +1813,7 @@ func (x *ReadRequest) String() string {
 func (*ReadRequest) ProtoMessage() {}
 
 func (x *ReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[23]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1730,7 +1826,7 @@ func (x *ReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRequest.ProtoReflect.Descriptor instead.
 func (*ReadRequest) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{23}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ReadRequest) GetClusterId() uint64 {
@@ -1782,7 +1878,7 @@ type ReadResponse struct {
 
 func (x *ReadResponse) Reset() {
 	*x = ReadResponse{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[24]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1794,7 +1890,7 @@ func (x *ReadResponse) String() string {
 func (*ReadResponse) ProtoMessage() {}
 
 func (x *ReadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[24]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1807,7 +1903,7 @@ func (x *ReadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadResponse.ProtoReflect.Descriptor instead.
 func (*ReadResponse) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{24}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ReadResponse) GetFailure() *Failure {
@@ -1851,7 +1947,7 @@ type ReadResult struct {
 
 func (x *ReadResult) Reset() {
 	*x = ReadResult{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[25]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1863,7 +1959,7 @@ func (x *ReadResult) String() string {
 func (*ReadResult) ProtoMessage() {}
 
 func (x *ReadResult) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[25]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1876,7 +1972,7 @@ func (x *ReadResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadResult.ProtoReflect.Descriptor instead.
 func (*ReadResult) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{25}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ReadResult) GetRows() []byte {
@@ -1939,7 +2035,7 @@ type HashRequest struct {
 
 func (x *HashRequest) Reset() {
 	*x = HashRequest{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[26]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1951,7 +2047,7 @@ func (x *HashRequest) String() string {
 func (*HashRequest) ProtoMessage() {}
 
 func (x *HashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[26]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1964,7 +2060,7 @@ func (x *HashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashRequest.ProtoReflect.Descriptor instead.
 func (*HashRequest) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{26}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *HashRequest) GetClusterId() uint64 {
@@ -2043,7 +2139,7 @@ type HashResponse struct {
 
 func (x *HashResponse) Reset() {
 	*x = HashResponse{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[27]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2055,7 +2151,7 @@ func (x *HashResponse) String() string {
 func (*HashResponse) ProtoMessage() {}
 
 func (x *HashResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[27]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2068,7 +2164,7 @@ func (x *HashResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashResponse.ProtoReflect.Descriptor instead.
 func (*HashResponse) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{27}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *HashResponse) GetFailure() *Failure {
@@ -2102,7 +2198,7 @@ type HalfKeyRequest struct {
 
 func (x *HalfKeyRequest) Reset() {
 	*x = HalfKeyRequest{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[28]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2114,7 +2210,7 @@ func (x *HalfKeyRequest) String() string {
 func (*HalfKeyRequest) ProtoMessage() {}
 
 func (x *HalfKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[28]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2127,7 +2223,7 @@ func (x *HalfKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HalfKeyRequest.ProtoReflect.Descriptor instead.
 func (*HalfKeyRequest) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{28}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *HalfKeyRequest) GetClusterId() uint64 {
@@ -2154,7 +2250,7 @@ type HalfKeyResponse struct {
 
 func (x *HalfKeyResponse) Reset() {
 	*x = HalfKeyResponse{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[29]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2166,7 +2262,7 @@ func (x *HalfKeyResponse) String() string {
 func (*HalfKeyResponse) ProtoMessage() {}
 
 func (x *HalfKeyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[29]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2179,7 +2275,7 @@ func (x *HalfKeyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HalfKeyResponse.ProtoReflect.Descriptor instead.
 func (*HalfKeyResponse) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{29}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *HalfKeyResponse) GetFailure() *Failure {
@@ -2209,7 +2305,7 @@ type LeaseKeysRequest struct {
 
 func (x *LeaseKeysRequest) Reset() {
 	*x = LeaseKeysRequest{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[30]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2221,7 +2317,7 @@ func (x *LeaseKeysRequest) String() string {
 func (*LeaseKeysRequest) ProtoMessage() {}
 
 func (x *LeaseKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[30]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2234,7 +2330,7 @@ func (x *LeaseKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseKeysRequest.ProtoReflect.Descriptor instead.
 func (*LeaseKeysRequest) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{30}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *LeaseKeysRequest) GetClusterId() uint64 {
@@ -2277,7 +2373,7 @@ type LeaseKeysResponse struct {
 
 func (x *LeaseKeysResponse) Reset() {
 	*x = LeaseKeysResponse{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[31]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2289,7 +2385,7 @@ func (x *LeaseKeysResponse) String() string {
 func (*LeaseKeysResponse) ProtoMessage() {}
 
 func (x *LeaseKeysResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[31]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2302,7 +2398,7 @@ func (x *LeaseKeysResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseKeysResponse.ProtoReflect.Descriptor instead.
 func (*LeaseKeysResponse) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{31}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *LeaseKeysResponse) GetFailure() *Failure {
@@ -2340,7 +2436,7 @@ type ProdRequest struct {
 
 func (x *ProdRequest) Reset() {
 	*x = ProdRequest{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[32]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2352,7 +2448,7 @@ func (x *ProdRequest) String() string {
 func (*ProdRequest) ProtoMessage() {}
 
 func (x *ProdRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[32]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2365,7 +2461,7 @@ func (x *ProdRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProdRequest.ProtoReflect.Descriptor instead.
 func (*ProdRequest) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{32}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ProdRequest) GetClusterId() uint64 {
@@ -2411,7 +2507,7 @@ type ProdResponse struct {
 
 func (x *ProdResponse) Reset() {
 	*x = ProdResponse{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[33]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2423,7 +2519,7 @@ func (x *ProdResponse) String() string {
 func (*ProdResponse) ProtoMessage() {}
 
 func (x *ProdResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[33]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2436,7 +2532,7 @@ func (x *ProdResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProdResponse.ProtoReflect.Descriptor instead.
 func (*ProdResponse) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{33}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{34}
 }
 
 type TransferLeaderRequest struct {
@@ -2451,7 +2547,7 @@ type TransferLeaderRequest struct {
 
 func (x *TransferLeaderRequest) Reset() {
 	*x = TransferLeaderRequest{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[34]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2463,7 +2559,7 @@ func (x *TransferLeaderRequest) String() string {
 func (*TransferLeaderRequest) ProtoMessage() {}
 
 func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[34]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2476,7 +2572,7 @@ func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{34}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *TransferLeaderRequest) GetClusterId() uint64 {
@@ -2509,7 +2605,7 @@ type TransferLeaderResponse struct {
 
 func (x *TransferLeaderResponse) Reset() {
 	*x = TransferLeaderResponse{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[35]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2521,7 +2617,7 @@ func (x *TransferLeaderResponse) String() string {
 func (*TransferLeaderResponse) ProtoMessage() {}
 
 func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[35]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2534,7 +2630,7 @@ func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{35}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *TransferLeaderResponse) GetFailure() *Failure {
@@ -2565,7 +2661,7 @@ type EventsRequest struct {
 
 func (x *EventsRequest) Reset() {
 	*x = EventsRequest{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[36]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2577,7 +2673,7 @@ func (x *EventsRequest) String() string {
 func (*EventsRequest) ProtoMessage() {}
 
 func (x *EventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[36]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2590,7 +2686,7 @@ func (x *EventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsRequest.ProtoReflect.Descriptor instead.
 func (*EventsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{36}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *EventsRequest) GetClusterId() uint64 {
@@ -2658,7 +2754,7 @@ type EventsResponse struct {
 
 func (x *EventsResponse) Reset() {
 	*x = EventsResponse{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[37]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2670,7 +2766,7 @@ func (x *EventsResponse) String() string {
 func (*EventsResponse) ProtoMessage() {}
 
 func (x *EventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[37]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2683,7 +2779,7 @@ func (x *EventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsResponse.ProtoReflect.Descriptor instead.
 func (*EventsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{37}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *EventsResponse) GetFailure() *Failure {
@@ -2742,7 +2838,7 @@ type FeedsRequest struct {
 
 func (x *FeedsRequest) Reset() {
 	*x = FeedsRequest{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[38]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2754,7 +2850,7 @@ func (x *FeedsRequest) String() string {
 func (*FeedsRequest) ProtoMessage() {}
 
 func (x *FeedsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[38]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2767,7 +2863,7 @@ func (x *FeedsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedsRequest.ProtoReflect.Descriptor instead.
 func (*FeedsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{38}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *FeedsRequest) GetClusterId() uint64 {
@@ -2834,7 +2930,7 @@ type FeedFilter struct {
 
 func (x *FeedFilter) Reset() {
 	*x = FeedFilter{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[39]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2846,7 +2942,7 @@ func (x *FeedFilter) String() string {
 func (*FeedFilter) ProtoMessage() {}
 
 func (x *FeedFilter) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[39]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2859,7 +2955,7 @@ func (x *FeedFilter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedFilter.ProtoReflect.Descriptor instead.
 func (*FeedFilter) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{39}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *FeedFilter) GetVersion() uint64 {
@@ -2900,7 +2996,7 @@ type FeedsResponse struct {
 
 func (x *FeedsResponse) Reset() {
 	*x = FeedsResponse{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[40]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2912,7 +3008,7 @@ func (x *FeedsResponse) String() string {
 func (*FeedsResponse) ProtoMessage() {}
 
 func (x *FeedsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[40]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2925,7 +3021,7 @@ func (x *FeedsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedsResponse.ProtoReflect.Descriptor instead.
 func (*FeedsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{40}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *FeedsResponse) GetRangeId() uint64 {
@@ -3008,7 +3104,7 @@ type Chunk struct {
 
 func (x *Chunk) Reset() {
 	*x = Chunk{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[41]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3020,7 +3116,7 @@ func (x *Chunk) String() string {
 func (*Chunk) ProtoMessage() {}
 
 func (x *Chunk) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[41]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3033,7 +3129,7 @@ func (x *Chunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Chunk.ProtoReflect.Descriptor instead.
 func (*Chunk) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{41}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Chunk) GetSpan() *KeySpan {
@@ -3089,7 +3185,7 @@ type Pending struct {
 
 func (x *Pending) Reset() {
 	*x = Pending{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[42]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3101,7 +3197,7 @@ func (x *Pending) String() string {
 func (*Pending) ProtoMessage() {}
 
 func (x *Pending) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[42]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3114,7 +3210,7 @@ func (x *Pending) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pending.ProtoReflect.Descriptor instead.
 func (*Pending) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{42}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Pending) GetSpans() []*PendingSpan {
@@ -3134,7 +3230,7 @@ type PendingSpan struct {
 
 func (x *PendingSpan) Reset() {
 	*x = PendingSpan{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[43]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3146,7 +3242,7 @@ func (x *PendingSpan) String() string {
 func (*PendingSpan) ProtoMessage() {}
 
 func (x *PendingSpan) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[43]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3159,7 +3255,7 @@ func (x *PendingSpan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PendingSpan.ProtoReflect.Descriptor instead.
 func (*PendingSpan) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{43}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *PendingSpan) GetSpan() *KeySpan {
@@ -3184,7 +3280,7 @@ type PingRequest struct {
 
 func (x *PingRequest) Reset() {
 	*x = PingRequest{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[44]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3196,7 +3292,7 @@ func (x *PingRequest) String() string {
 func (*PingRequest) ProtoMessage() {}
 
 func (x *PingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[44]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3209,7 +3305,7 @@ func (x *PingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingRequest.ProtoReflect.Descriptor instead.
 func (*PingRequest) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{44}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{45}
 }
 
 type PingResponse struct {
@@ -3220,7 +3316,7 @@ type PingResponse struct {
 
 func (x *PingResponse) Reset() {
 	*x = PingResponse{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[45]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3232,7 +3328,7 @@ func (x *PingResponse) String() string {
 func (*PingResponse) ProtoMessage() {}
 
 func (x *PingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[45]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3245,7 +3341,7 @@ func (x *PingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingResponse.ProtoReflect.Descriptor instead.
 func (*PingResponse) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{45}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{46}
 }
 
 type VersionsRequest struct {
@@ -3261,7 +3357,7 @@ type VersionsRequest struct {
 
 func (x *VersionsRequest) Reset() {
 	*x = VersionsRequest{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[46]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3273,7 +3369,7 @@ func (x *VersionsRequest) String() string {
 func (*VersionsRequest) ProtoMessage() {}
 
 func (x *VersionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[46]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3286,7 +3382,7 @@ func (x *VersionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionsRequest.ProtoReflect.Descriptor instead.
 func (*VersionsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{46}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *VersionsRequest) GetClusterId() uint64 {
@@ -3332,7 +3428,7 @@ type VersionsResponse struct {
 
 func (x *VersionsResponse) Reset() {
 	*x = VersionsResponse{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[47]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3344,7 +3440,7 @@ func (x *VersionsResponse) String() string {
 func (*VersionsResponse) ProtoMessage() {}
 
 func (x *VersionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[47]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3357,7 +3453,7 @@ func (x *VersionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionsResponse.ProtoReflect.Descriptor instead.
 func (*VersionsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{47}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *VersionsResponse) GetFailure() *Failure {
@@ -3412,7 +3508,7 @@ const file_proto_rangepb_ranges_proto_rawDesc = "" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12+\n" +
 	"\x04span\x18\x03 \x01(\v2\x17.hawser.rangepb.KeySpanR\x04span\x12\x18\n" +
 	"\aresolve\x18\x04 \x01(\x03R\aresolve\x12\x14\n" +
-	"\x05floor\x182 \x01(\x03R\x05floor\"\xea\x02\n" +
+	"\x05floor\x182 \x01(\x03R\x05floor\"\x9b\x03\n" +
 	"\fWriteRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x19\n" +
@@ -3427,15 +3523,23 @@ const file_proto_rangepb_ranges_proto_rawDesc = "" +
 	"\x06permit\x18\a \x01(\x04R\x06permit\x12(\n" +
 	"\x10answer_no_effect\x18\b \x01(\bR\x0eanswerNoEffect\x12\x1c\n" +
 	"\tdelegated\x18\t \x01(\bR\tdelegated\x12\x15\n" +
-	"\x06age_ms\x18\f \x01(\rR\x05ageMsB\t\n" +
-	"\arequest\"\xce\x01\n" +
+	"\x06age_ms\x18\f \x01(\rR\x05ageMs\x12/\n" +
+	"\x05point\x18\r \x01(\v2\x19.hawser.rangepb.ReadPointR\x05pointB\t\n" +
+	"\arequest\"\x8a\x01\n" +
+	"\tReadPoint\x12\x19\n" +
+	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x14\n" +
+	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x1a\n" +
+	"\brevision\x18\x03 \x01(\x03R\brevision\x12\x1c\n" +
+	"\tcompacted\x18\x04 \x01(\x03R\tcompacted\x12\x12\n" +
+	"\x04mark\x18\x05 \x01(\x03R\x04mark\"\xf3\x01\n" +
 	"\rWriteResponse\x121\n" +
 	"\afailure\x18\x01 \x01(\v2\x17.hawser.rangepb.FailureR\afailure\x12\x1b\n" +
 	"\tno_effect\x18\x02 \x01(\bR\bnoEffect\x12\x1a\n" +
 	"\brevision\x18\x03 \x01(\x03R\brevision\x12\x16\n" +
 	"\x06result\x18\x04 \x01(\fR\x06result\x12\x16\n" +
 	"\x06stages\x18\x05 \x03(\x04R\x06stages\x12!\n" +
-	"\frevoked_keys\x18\x06 \x01(\bR\vrevokedKeys\"F\n" +
+	"\frevoked_keys\x18\x06 \x01(\bR\vrevokedKeys\x12#\n" +
+	"\rwindow_micros\x18\a \x01(\rR\fwindowMicros\"F\n" +
 	"\rWritesRequest\x125\n" +
 	"\x06writes\x18\x01 \x03(\v2\x1d.hawser.rangepb.NumberedWriteR\x06writes\"[\n" +
 	"\rNumberedWrite\x12\x16\n" +
@@ -3671,7 +3775,7 @@ func file_proto_rangepb_ranges_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_rangepb_ranges_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_proto_rangepb_ranges_proto_msgTypes = make([]protoimpl.MessageInfo, 48)
+var file_proto_rangepb_ranges_proto_msgTypes = make([]protoimpl.MessageInfo, 49)
 var file_proto_rangepb_ranges_proto_goTypes = []any{
 	(Refusal)(0),                   // 0: hawser.rangepb.Refusal
 	(*KeySpan)(nil),                // 1: hawser.rangepb.KeySpan
@@ -3680,128 +3784,130 @@ var file_proto_rangepb_ranges_proto_goTypes = []any{
 	(*Owner)(nil),                  // 4: hawser.rangepb.Owner
 	(*PieceRef)(nil),               // 5: hawser.rangepb.PieceRef
 	(*WriteRequest)(nil),           // 6: hawser.rangepb.WriteRequest
-	(*WriteResponse)(nil),          // 7: hawser.rangepb.WriteResponse
-	(*WritesRequest)(nil),          // 8: hawser.rangepb.WritesRequest
-	(*NumberedWrite)(nil),          // 9: hawser.rangepb.NumberedWrite
-	(*WritesResponse)(nil),         // 10: hawser.rangepb.WritesResponse
-	(*NumberedAnswer)(nil),         // 11: hawser.rangepb.NumberedAnswer
-	(*LatchSpan)(nil),              // 12: hawser.rangepb.LatchSpan
-	(*LatchRequest)(nil),           // 13: hawser.rangepb.LatchRequest
-	(*LatchResponse)(nil),          // 14: hawser.rangepb.LatchResponse
-	(*LatchesRequest)(nil),         // 15: hawser.rangepb.LatchesRequest
-	(*NumberedLatch)(nil),          // 16: hawser.rangepb.NumberedLatch
-	(*LatchesResponse)(nil),        // 17: hawser.rangepb.LatchesResponse
-	(*NumberedLatchAnswer)(nil),    // 18: hawser.rangepb.NumberedLatchAnswer
-	(*UnlatchRequest)(nil),         // 19: hawser.rangepb.UnlatchRequest
-	(*UnlatchResponse)(nil),        // 20: hawser.rangepb.UnlatchResponse
-	(*AwaitRequest)(nil),           // 21: hawser.rangepb.AwaitRequest
-	(*AwaitResponse)(nil),          // 22: hawser.rangepb.AwaitResponse
-	(*ReadOp)(nil),                 // 23: hawser.rangepb.ReadOp
-	(*ReadRequest)(nil),            // 24: hawser.rangepb.ReadRequest
-	(*ReadResponse)(nil),           // 25: hawser.rangepb.ReadResponse
-	(*ReadResult)(nil),             // 26: hawser.rangepb.ReadResult
-	(*HashRequest)(nil),            // 27: hawser.rangepb.HashRequest
-	(*HashResponse)(nil),           // 28: hawser.rangepb.HashResponse
-	(*HalfKeyRequest)(nil),         // 29: hawser.rangepb.HalfKeyRequest
-	(*HalfKeyResponse)(nil),        // 30: hawser.rangepb.HalfKeyResponse
-	(*LeaseKeysRequest)(nil),       // 31: hawser.rangepb.LeaseKeysRequest
-	(*LeaseKeysResponse)(nil),      // 32: hawser.rangepb.LeaseKeysResponse
-	(*ProdRequest)(nil),            // 33: hawser.rangepb.ProdRequest
-	(*ProdResponse)(nil),           // 34: hawser.rangepb.ProdResponse
-	(*TransferLeaderRequest)(nil),  // 35: hawser.rangepb.TransferLeaderRequest
-	(*TransferLeaderResponse)(nil), // 36: hawser.rangepb.TransferLeaderResponse
-	(*EventsRequest)(nil),          // 37: hawser.rangepb.EventsRequest
-	(*EventsResponse)(nil),         // 38: hawser.rangepb.EventsResponse
-	(*FeedsRequest)(nil),           // 39: hawser.rangepb.FeedsRequest
-	(*FeedFilter)(nil),             // 40: hawser.rangepb.FeedFilter
-	(*FeedsResponse)(nil),          // 41: hawser.rangepb.FeedsResponse
-	(*Chunk)(nil),                  // 42: hawser.rangepb.Chunk
-	(*Pending)(nil),                // 43: hawser.rangepb.Pending
-	(*PendingSpan)(nil),            // 44: hawser.rangepb.PendingSpan
-	(*PingRequest)(nil),            // 45: hawser.rangepb.PingRequest
-	(*PingResponse)(nil),           // 46: hawser.rangepb.PingResponse
-	(*VersionsRequest)(nil),        // 47: hawser.rangepb.VersionsRequest
-	(*VersionsResponse)(nil),       // 48: hawser.rangepb.VersionsResponse
-	(*RangeDescriptor)(nil),        // 49: hawser.rangepb.RangeDescriptor
+	(*ReadPoint)(nil),              // 7: hawser.rangepb.ReadPoint
+	(*WriteResponse)(nil),          // 8: hawser.rangepb.WriteResponse
+	(*WritesRequest)(nil),          // 9: hawser.rangepb.WritesRequest
+	(*NumberedWrite)(nil),          // 10: hawser.rangepb.NumberedWrite
+	(*WritesResponse)(nil),         // 11: hawser.rangepb.WritesResponse
+	(*NumberedAnswer)(nil),         // 12: hawser.rangepb.NumberedAnswer
+	(*LatchSpan)(nil),              // 13: hawser.rangepb.LatchSpan
+	(*LatchRequest)(nil),           // 14: hawser.rangepb.LatchRequest
+	(*LatchResponse)(nil),          // 15: hawser.rangepb.LatchResponse
+	(*LatchesRequest)(nil),         // 16: hawser.rangepb.LatchesRequest
+	(*NumberedLatch)(nil),          // 17: hawser.rangepb.NumberedLatch
+	(*LatchesResponse)(nil),        // 18: hawser.rangepb.LatchesResponse
+	(*NumberedLatchAnswer)(nil),    // 19: hawser.rangepb.NumberedLatchAnswer
+	(*UnlatchRequest)(nil),         // 20: hawser.rangepb.UnlatchRequest
+	(*UnlatchResponse)(nil),        // 21: hawser.rangepb.UnlatchResponse
+	(*AwaitRequest)(nil),           // 22: hawser.rangepb.AwaitRequest
+	(*AwaitResponse)(nil),          // 23: hawser.rangepb.AwaitResponse
+	(*ReadOp)(nil),                 // 24: hawser.rangepb.ReadOp
+	(*ReadRequest)(nil),            // 25: hawser.rangepb.ReadRequest
+	(*ReadResponse)(nil),           // 26: hawser.rangepb.ReadResponse
+	(*ReadResult)(nil),             // 27: hawser.rangepb.ReadResult
+	(*HashRequest)(nil),            // 28: hawser.rangepb.HashRequest
+	(*HashResponse)(nil),           // 29: hawser.rangepb.HashResponse
+	(*HalfKeyRequest)(nil),         // 30: hawser.rangepb.HalfKeyRequest
+	(*HalfKeyResponse)(nil),        // 31: hawser.rangepb.HalfKeyResponse
+	(*LeaseKeysRequest)(nil),       // 32: hawser.rangepb.LeaseKeysRequest
+	(*LeaseKeysResponse)(nil),      // 33: hawser.rangepb.LeaseKeysResponse
+	(*ProdRequest)(nil),            // 34: hawser.rangepb.ProdRequest
+	(*ProdResponse)(nil),           // 35: hawser.rangepb.ProdResponse
+	(*TransferLeaderRequest)(nil),  // 36: hawser.rangepb.TransferLeaderRequest
+	(*TransferLeaderResponse)(nil), // 37: hawser.rangepb.TransferLeaderResponse
+	(*EventsRequest)(nil),          // 38: hawser.rangepb.EventsRequest
+	(*EventsResponse)(nil),         // 39: hawser.rangepb.EventsResponse
+	(*FeedsRequest)(nil),           // 40: hawser.rangepb.FeedsRequest
+	(*FeedFilter)(nil),             // 41: hawser.rangepb.FeedFilter
+	(*FeedsResponse)(nil),          // 42: hawser.rangepb.FeedsResponse
+	(*Chunk)(nil),                  // 43: hawser.rangepb.Chunk
+	(*Pending)(nil),                // 44: hawser.rangepb.Pending
+	(*PendingSpan)(nil),            // 45: hawser.rangepb.PendingSpan
+	(*PingRequest)(nil),            // 46: hawser.rangepb.PingRequest
+	(*PingResponse)(nil),           // 47: hawser.rangepb.PingResponse
+	(*VersionsRequest)(nil),        // 48: hawser.rangepb.VersionsRequest
+	(*VersionsResponse)(nil),       // 49: hawser.rangepb.VersionsResponse
+	(*RangeDescriptor)(nil),        // 50: hawser.rangepb.RangeDescriptor
 }
 var file_proto_rangepb_ranges_proto_depIdxs = []int32{
-	49, // 0: hawser.rangepb.RangeError.descriptors:type_name -> hawser.rangepb.RangeDescriptor
+	50, // 0: hawser.rangepb.RangeError.descriptors:type_name -> hawser.rangepb.RangeDescriptor
 	2,  // 1: hawser.rangepb.Failure.error:type_name -> hawser.rangepb.RangeError
 	0,  // 2: hawser.rangepb.Failure.refusal:type_name -> hawser.rangepb.Refusal
 	1,  // 3: hawser.rangepb.PieceRef.span:type_name -> hawser.rangepb.KeySpan
-	3,  // 4: hawser.rangepb.WriteResponse.failure:type_name -> hawser.rangepb.Failure
-	9,  // 5: hawser.rangepb.WritesRequest.writes:type_name -> hawser.rangepb.NumberedWrite
-	6,  // 6: hawser.rangepb.NumberedWrite.write:type_name -> hawser.rangepb.WriteRequest
-	11, // 7: hawser.rangepb.WritesResponse.answers:type_name -> hawser.rangepb.NumberedAnswer
-	7,  // 8: hawser.rangepb.NumberedAnswer.answer:type_name -> hawser.rangepb.WriteResponse
-	1,  // 9: hawser.rangepb.LatchSpan.span:type_name -> hawser.rangepb.KeySpan
-	4,  // 10: hawser.rangepb.LatchRequest.owner:type_name -> hawser.rangepb.Owner
-	12, // 11: hawser.rangepb.LatchRequest.spans:type_name -> hawser.rangepb.LatchSpan
-	3,  // 12: hawser.rangepb.LatchResponse.failure:type_name -> hawser.rangepb.Failure
-	16, // 13: hawser.rangepb.LatchesRequest.latches:type_name -> hawser.rangepb.NumberedLatch
-	13, // 14: hawser.rangepb.NumberedLatch.latch:type_name -> hawser.rangepb.LatchRequest
-	18, // 15: hawser.rangepb.LatchesResponse.answers:type_name -> hawser.rangepb.NumberedLatchAnswer
-	14, // 16: hawser.rangepb.NumberedLatchAnswer.answer:type_name -> hawser.rangepb.LatchResponse
-	4,  // 17: hawser.rangepb.UnlatchRequest.owner:type_name -> hawser.rangepb.Owner
-	3,  // 18: hawser.rangepb.AwaitResponse.failure:type_name -> hawser.rangepb.Failure
-	1,  // 19: hawser.rangepb.ReadOp.span:type_name -> hawser.rangepb.KeySpan
-	5,  // 20: hawser.rangepb.ReadRequest.piece:type_name -> hawser.rangepb.PieceRef
-	23, // 21: hawser.rangepb.ReadRequest.ops:type_name -> hawser.rangepb.ReadOp
-	3,  // 22: hawser.rangepb.ReadResponse.failure:type_name -> hawser.rangepb.Failure
-	26, // 23: hawser.rangepb.ReadResponse.results:type_name -> hawser.rangepb.ReadResult
-	5,  // 24: hawser.rangepb.HashRequest.piece:type_name -> hawser.rangepb.PieceRef
-	3,  // 25: hawser.rangepb.HashResponse.failure:type_name -> hawser.rangepb.Failure
-	5,  // 26: hawser.rangepb.HalfKeyRequest.piece:type_name -> hawser.rangepb.PieceRef
-	3,  // 27: hawser.rangepb.HalfKeyResponse.failure:type_name -> hawser.rangepb.Failure
-	5,  // 28: hawser.rangepb.LeaseKeysRequest.piece:type_name -> hawser.rangepb.PieceRef
-	3,  // 29: hawser.rangepb.LeaseKeysResponse.failure:type_name -> hawser.rangepb.Failure
-	3,  // 30: hawser.rangepb.TransferLeaderResponse.failure:type_name -> hawser.rangepb.Failure
-	5,  // 31: hawser.rangepb.EventsRequest.pieces:type_name -> hawser.rangepb.PieceRef
-	3,  // 32: hawser.rangepb.EventsResponse.failure:type_name -> hawser.rangepb.Failure
-	43, // 33: hawser.rangepb.EventsResponse.pending:type_name -> hawser.rangepb.Pending
-	40, // 34: hawser.rangepb.FeedsRequest.filter:type_name -> hawser.rangepb.FeedFilter
-	1,  // 35: hawser.rangepb.FeedFilter.spans:type_name -> hawser.rangepb.KeySpan
-	42, // 36: hawser.rangepb.FeedsResponse.chunk:type_name -> hawser.rangepb.Chunk
-	43, // 37: hawser.rangepb.FeedsResponse.pending:type_name -> hawser.rangepb.Pending
-	3,  // 38: hawser.rangepb.FeedsResponse.ended:type_name -> hawser.rangepb.Failure
-	1,  // 39: hawser.rangepb.Chunk.span:type_name -> hawser.rangepb.KeySpan
-	44, // 40: hawser.rangepb.Pending.spans:type_name -> hawser.rangepb.PendingSpan
-	1,  // 41: hawser.rangepb.PendingSpan.span:type_name -> hawser.rangepb.KeySpan
-	5,  // 42: hawser.rangepb.VersionsRequest.pieces:type_name -> hawser.rangepb.PieceRef
-	3,  // 43: hawser.rangepb.VersionsResponse.failure:type_name -> hawser.rangepb.Failure
-	15, // 44: hawser.rangepb.Latching.Latches:input_type -> hawser.rangepb.LatchesRequest
-	8,  // 45: hawser.rangepb.Ranges.Writes:input_type -> hawser.rangepb.WritesRequest
-	19, // 46: hawser.rangepb.Ranges.Unlatch:input_type -> hawser.rangepb.UnlatchRequest
-	21, // 47: hawser.rangepb.Ranges.Await:input_type -> hawser.rangepb.AwaitRequest
-	24, // 48: hawser.rangepb.Ranges.Read:input_type -> hawser.rangepb.ReadRequest
-	27, // 49: hawser.rangepb.Ranges.Hash:input_type -> hawser.rangepb.HashRequest
-	29, // 50: hawser.rangepb.Ranges.HalfKey:input_type -> hawser.rangepb.HalfKeyRequest
-	31, // 51: hawser.rangepb.Ranges.LeaseKeys:input_type -> hawser.rangepb.LeaseKeysRequest
-	33, // 52: hawser.rangepb.Ranges.Prod:input_type -> hawser.rangepb.ProdRequest
-	35, // 53: hawser.rangepb.Ranges.TransferLeader:input_type -> hawser.rangepb.TransferLeaderRequest
-	37, // 54: hawser.rangepb.Ranges.Events:input_type -> hawser.rangepb.EventsRequest
-	39, // 55: hawser.rangepb.Ranges.Feeds:input_type -> hawser.rangepb.FeedsRequest
-	45, // 56: hawser.rangepb.Ranges.Ping:input_type -> hawser.rangepb.PingRequest
-	47, // 57: hawser.rangepb.Ranges.Versions:input_type -> hawser.rangepb.VersionsRequest
-	17, // 58: hawser.rangepb.Latching.Latches:output_type -> hawser.rangepb.LatchesResponse
-	10, // 59: hawser.rangepb.Ranges.Writes:output_type -> hawser.rangepb.WritesResponse
-	20, // 60: hawser.rangepb.Ranges.Unlatch:output_type -> hawser.rangepb.UnlatchResponse
-	22, // 61: hawser.rangepb.Ranges.Await:output_type -> hawser.rangepb.AwaitResponse
-	25, // 62: hawser.rangepb.Ranges.Read:output_type -> hawser.rangepb.ReadResponse
-	28, // 63: hawser.rangepb.Ranges.Hash:output_type -> hawser.rangepb.HashResponse
-	30, // 64: hawser.rangepb.Ranges.HalfKey:output_type -> hawser.rangepb.HalfKeyResponse
-	32, // 65: hawser.rangepb.Ranges.LeaseKeys:output_type -> hawser.rangepb.LeaseKeysResponse
-	34, // 66: hawser.rangepb.Ranges.Prod:output_type -> hawser.rangepb.ProdResponse
-	36, // 67: hawser.rangepb.Ranges.TransferLeader:output_type -> hawser.rangepb.TransferLeaderResponse
-	38, // 68: hawser.rangepb.Ranges.Events:output_type -> hawser.rangepb.EventsResponse
-	41, // 69: hawser.rangepb.Ranges.Feeds:output_type -> hawser.rangepb.FeedsResponse
-	46, // 70: hawser.rangepb.Ranges.Ping:output_type -> hawser.rangepb.PingResponse
-	48, // 71: hawser.rangepb.Ranges.Versions:output_type -> hawser.rangepb.VersionsResponse
-	58, // [58:72] is the sub-list for method output_type
-	44, // [44:58] is the sub-list for method input_type
-	44, // [44:44] is the sub-list for extension type_name
-	44, // [44:44] is the sub-list for extension extendee
-	0,  // [0:44] is the sub-list for field type_name
+	7,  // 4: hawser.rangepb.WriteRequest.point:type_name -> hawser.rangepb.ReadPoint
+	3,  // 5: hawser.rangepb.WriteResponse.failure:type_name -> hawser.rangepb.Failure
+	10, // 6: hawser.rangepb.WritesRequest.writes:type_name -> hawser.rangepb.NumberedWrite
+	6,  // 7: hawser.rangepb.NumberedWrite.write:type_name -> hawser.rangepb.WriteRequest
+	12, // 8: hawser.rangepb.WritesResponse.answers:type_name -> hawser.rangepb.NumberedAnswer
+	8,  // 9: hawser.rangepb.NumberedAnswer.answer:type_name -> hawser.rangepb.WriteResponse
+	1,  // 10: hawser.rangepb.LatchSpan.span:type_name -> hawser.rangepb.KeySpan
+	4,  // 11: hawser.rangepb.LatchRequest.owner:type_name -> hawser.rangepb.Owner
+	13, // 12: hawser.rangepb.LatchRequest.spans:type_name -> hawser.rangepb.LatchSpan
+	3,  // 13: hawser.rangepb.LatchResponse.failure:type_name -> hawser.rangepb.Failure
+	17, // 14: hawser.rangepb.LatchesRequest.latches:type_name -> hawser.rangepb.NumberedLatch
+	14, // 15: hawser.rangepb.NumberedLatch.latch:type_name -> hawser.rangepb.LatchRequest
+	19, // 16: hawser.rangepb.LatchesResponse.answers:type_name -> hawser.rangepb.NumberedLatchAnswer
+	15, // 17: hawser.rangepb.NumberedLatchAnswer.answer:type_name -> hawser.rangepb.LatchResponse
+	4,  // 18: hawser.rangepb.UnlatchRequest.owner:type_name -> hawser.rangepb.Owner
+	3,  // 19: hawser.rangepb.AwaitResponse.failure:type_name -> hawser.rangepb.Failure
+	1,  // 20: hawser.rangepb.ReadOp.span:type_name -> hawser.rangepb.KeySpan
+	5,  // 21: hawser.rangepb.ReadRequest.piece:type_name -> hawser.rangepb.PieceRef
+	24, // 22: hawser.rangepb.ReadRequest.ops:type_name -> hawser.rangepb.ReadOp
+	3,  // 23: hawser.rangepb.ReadResponse.failure:type_name -> hawser.rangepb.Failure
+	27, // 24: hawser.rangepb.ReadResponse.results:type_name -> hawser.rangepb.ReadResult
+	5,  // 25: hawser.rangepb.HashRequest.piece:type_name -> hawser.rangepb.PieceRef
+	3,  // 26: hawser.rangepb.HashResponse.failure:type_name -> hawser.rangepb.Failure
+	5,  // 27: hawser.rangepb.HalfKeyRequest.piece:type_name -> hawser.rangepb.PieceRef
+	3,  // 28: hawser.rangepb.HalfKeyResponse.failure:type_name -> hawser.rangepb.Failure
+	5,  // 29: hawser.rangepb.LeaseKeysRequest.piece:type_name -> hawser.rangepb.PieceRef
+	3,  // 30: hawser.rangepb.LeaseKeysResponse.failure:type_name -> hawser.rangepb.Failure
+	3,  // 31: hawser.rangepb.TransferLeaderResponse.failure:type_name -> hawser.rangepb.Failure
+	5,  // 32: hawser.rangepb.EventsRequest.pieces:type_name -> hawser.rangepb.PieceRef
+	3,  // 33: hawser.rangepb.EventsResponse.failure:type_name -> hawser.rangepb.Failure
+	44, // 34: hawser.rangepb.EventsResponse.pending:type_name -> hawser.rangepb.Pending
+	41, // 35: hawser.rangepb.FeedsRequest.filter:type_name -> hawser.rangepb.FeedFilter
+	1,  // 36: hawser.rangepb.FeedFilter.spans:type_name -> hawser.rangepb.KeySpan
+	43, // 37: hawser.rangepb.FeedsResponse.chunk:type_name -> hawser.rangepb.Chunk
+	44, // 38: hawser.rangepb.FeedsResponse.pending:type_name -> hawser.rangepb.Pending
+	3,  // 39: hawser.rangepb.FeedsResponse.ended:type_name -> hawser.rangepb.Failure
+	1,  // 40: hawser.rangepb.Chunk.span:type_name -> hawser.rangepb.KeySpan
+	45, // 41: hawser.rangepb.Pending.spans:type_name -> hawser.rangepb.PendingSpan
+	1,  // 42: hawser.rangepb.PendingSpan.span:type_name -> hawser.rangepb.KeySpan
+	5,  // 43: hawser.rangepb.VersionsRequest.pieces:type_name -> hawser.rangepb.PieceRef
+	3,  // 44: hawser.rangepb.VersionsResponse.failure:type_name -> hawser.rangepb.Failure
+	16, // 45: hawser.rangepb.Latching.Latches:input_type -> hawser.rangepb.LatchesRequest
+	9,  // 46: hawser.rangepb.Ranges.Writes:input_type -> hawser.rangepb.WritesRequest
+	20, // 47: hawser.rangepb.Ranges.Unlatch:input_type -> hawser.rangepb.UnlatchRequest
+	22, // 48: hawser.rangepb.Ranges.Await:input_type -> hawser.rangepb.AwaitRequest
+	25, // 49: hawser.rangepb.Ranges.Read:input_type -> hawser.rangepb.ReadRequest
+	28, // 50: hawser.rangepb.Ranges.Hash:input_type -> hawser.rangepb.HashRequest
+	30, // 51: hawser.rangepb.Ranges.HalfKey:input_type -> hawser.rangepb.HalfKeyRequest
+	32, // 52: hawser.rangepb.Ranges.LeaseKeys:input_type -> hawser.rangepb.LeaseKeysRequest
+	34, // 53: hawser.rangepb.Ranges.Prod:input_type -> hawser.rangepb.ProdRequest
+	36, // 54: hawser.rangepb.Ranges.TransferLeader:input_type -> hawser.rangepb.TransferLeaderRequest
+	38, // 55: hawser.rangepb.Ranges.Events:input_type -> hawser.rangepb.EventsRequest
+	40, // 56: hawser.rangepb.Ranges.Feeds:input_type -> hawser.rangepb.FeedsRequest
+	46, // 57: hawser.rangepb.Ranges.Ping:input_type -> hawser.rangepb.PingRequest
+	48, // 58: hawser.rangepb.Ranges.Versions:input_type -> hawser.rangepb.VersionsRequest
+	18, // 59: hawser.rangepb.Latching.Latches:output_type -> hawser.rangepb.LatchesResponse
+	11, // 60: hawser.rangepb.Ranges.Writes:output_type -> hawser.rangepb.WritesResponse
+	21, // 61: hawser.rangepb.Ranges.Unlatch:output_type -> hawser.rangepb.UnlatchResponse
+	23, // 62: hawser.rangepb.Ranges.Await:output_type -> hawser.rangepb.AwaitResponse
+	26, // 63: hawser.rangepb.Ranges.Read:output_type -> hawser.rangepb.ReadResponse
+	29, // 64: hawser.rangepb.Ranges.Hash:output_type -> hawser.rangepb.HashResponse
+	31, // 65: hawser.rangepb.Ranges.HalfKey:output_type -> hawser.rangepb.HalfKeyResponse
+	33, // 66: hawser.rangepb.Ranges.LeaseKeys:output_type -> hawser.rangepb.LeaseKeysResponse
+	35, // 67: hawser.rangepb.Ranges.Prod:output_type -> hawser.rangepb.ProdResponse
+	37, // 68: hawser.rangepb.Ranges.TransferLeader:output_type -> hawser.rangepb.TransferLeaderResponse
+	39, // 69: hawser.rangepb.Ranges.Events:output_type -> hawser.rangepb.EventsResponse
+	42, // 70: hawser.rangepb.Ranges.Feeds:output_type -> hawser.rangepb.FeedsResponse
+	47, // 71: hawser.rangepb.Ranges.Ping:output_type -> hawser.rangepb.PingResponse
+	49, // 72: hawser.rangepb.Ranges.Versions:output_type -> hawser.rangepb.VersionsResponse
+	59, // [59:73] is the sub-list for method output_type
+	45, // [45:59] is the sub-list for method input_type
+	45, // [45:45] is the sub-list for extension type_name
+	45, // [45:45] is the sub-list for extension extendee
+	0,  // [0:45] is the sub-list for field type_name
 }
 
 func init() { file_proto_rangepb_ranges_proto_init() }
@@ -3817,7 +3923,7 @@ func file_proto_rangepb_ranges_proto_init() {
 		(*WriteRequest_Range)(nil),
 		(*WriteRequest_RevokeLease)(nil),
 	}
-	file_proto_rangepb_ranges_proto_msgTypes[40].OneofWrappers = []any{
+	file_proto_rangepb_ranges_proto_msgTypes[41].OneofWrappers = []any{
 		(*FeedsResponse_Chunk)(nil),
 		(*FeedsResponse_Pending)(nil),
 		(*FeedsResponse_Ended)(nil),
@@ -3828,7 +3934,7 @@ func file_proto_rangepb_ranges_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_rangepb_ranges_proto_rawDesc), len(file_proto_rangepb_ranges_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   48,
+			NumMessages:   49,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

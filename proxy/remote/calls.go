@@ -52,7 +52,9 @@ func (r *Ranges) Latch(rangeID, epoch uint64, owner *placementpb.TxnID, spans []
 	id, s := latchOf(rangeID, owner), &leaderSearch{r: r, rangeID: rangeID}
 	s.send = func(to endpoint) func() {
 		return to.latch(rangeID, epoch, owner, spans, func(a rangepb.LatchAnswer) {
-			answer = a
+			if answer = a; a.Err == nil {
+				r.learnGiver(rangeID, to, a.Term)
+			}
 			s.answered(a.Err)
 		})
 	}
@@ -83,10 +85,31 @@ func (r *Ranges) Unlatch(rangeID uint64, owner *placementpb.TxnID) {
 	case r.only(rangeID):
 		r.cfg.Local.Unlatch(rangeID, owner)
 	default:
-		for _, node := range r.nodes(rangeID, true) { // any replica that has led may hold it
-			r.endpoint(node).unlatch(rangeID, owner)
+		for _, holder := range r.latchHolders(rangeID) {
+			holder.unlatch(rangeID, owner)
 		}
 	}
+}
+
+// learnGiver notes that the leader of a term has given this server a latch.
+func (r *Ranges) learnGiver(rangeID uint64, giver endpoint, term uint64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if k := r.knownLocked(rangeID); term >= k.giverTerm {
+		k.giver, k.giverTerm = giver, term
+	}
+}
+
+// latchHolders returns the replicas that may hold a latch of this server. That is the giver with the highest term, because the
+// latches of deposed leaders are void. If it has been forgotten, it may be any replica.
+func (r *Ranges) latchHolders(rangeID uint64) (holders []endpoint) {
+	if giver := r.knownOf(rangeID).giver; giver != nil {
+		return []endpoint{giver}
+	}
+	for _, node := range r.nodes(rangeID, true) {
+		holders = append(holders, r.endpoint(node))
+	}
+	return holders
 }
 
 // Await waits for the replica that reads of the range go to. One on another node may be cut off

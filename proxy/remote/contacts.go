@@ -61,6 +61,16 @@ func (cs *contacts) get(node uint64) *contact {
 	return cs.byNode[node]
 }
 
+// windowMicros returns that of a node's contact, and begins none.
+func (cs *contacts) windowMicros(node uint64) uint32 {
+	cs.mu.RLock()
+	defer cs.mu.RUnlock()
+	if c := cs.byNode[node]; c != nil {
+		return c.windowMicros.Load()
+	}
+	return 0
+}
+
 func (cs *contacts) tickLater() {
 	if cfg := &cs.r.cfg; cfg.SilentAfter > 0 {
 		cfg.After(cfg.Grid.Align(cfg.SilentAfter/silentTicks), cs.tick)
@@ -126,7 +136,7 @@ func (cs *contacts) close() {
 
 // contact is the endpoint of another node, and tracks whether the node answers. A node that is
 // paused or cut off closes no connection, and gRPC notices that only after many seconds. So the
-// node is pinged, unless no call waits and its Raft messages or the roll call show that it is alive.
+// node is pinged, unless it has just answered a call, or no call waits and its Raft messages or the roll call show that it is alive.
 // When it has given no sign for SilentAfter and a ping has no answer, the calls in flight fail, and new
 // ones fail without being sent, until a ping is answered.
 type contact struct {
@@ -135,6 +145,10 @@ type contact struct {
 	leaderCalls leaderCalls
 	// calls counts those in flight. A feed is none: one that lags moves to another replica.
 	calls atomic.Int64
+	// answered is set when a write or a latch gets its answer, until the next tick.
+	answered atomic.Bool
+	// windowMicros is that of the node's last answer to a write, until a tick passes without calls.
+	windowMicros atomic.Uint32
 
 	mu   sync.Mutex
 	link Peer
@@ -148,6 +162,8 @@ type contact struct {
 	// received is Config.Received at the last tick. heard says that it had grown, and alive that the node needed no ping.
 	received     uint64
 	heard, alive bool
+	// excused says that an answer had arrived before the last tick.
+	excused bool
 	// lapsed: the node had been without a sign for a tick when the ping left, and still is.
 	lapsed bool
 }
@@ -240,22 +256,25 @@ func (c *contact) tick(vouchedFor bool) {
 		c.mu.Unlock()
 		return
 	}
-	heard := received != c.received
-	alive := heard || vouchedFor && !c.heard
-	c.lapsed = c.lapsed && !heard
+	heard, answered := received != c.received, c.answered.Swap(false)
+	alive := heard || answered || vouchedFor && !c.heard
+	if !answered && c.calls.Load() == 0 {
+		c.windowMicros.Store(0)
+	}
+	c.lapsed = c.lapsed && !heard && !answered
 	if c.pinged != nil {
 		if c.waited++; c.down == nil && c.overdue() {
 			silent = c.link
 			c.link, c.down, c.pinged = c.r.cfg.Dial(c.node), errSilent, nil
 		}
 	}
-	inDoubt := !alive || c.down != nil || c.refused || c.calls.Load() > 0
+	inDoubt := !alive || c.down != nil || c.refused || c.calls.Load() > 0 && !answered
 	link, due := c.link, c.pinged == nil && inDoubt
 	if due {
 		c.pinged, c.waited = link, 0
-		c.lapsed = c.alive && !alive
+		c.lapsed = c.alive && !alive || c.excused && !heard && !answered
 	}
-	c.received, c.heard, c.alive = received, heard, alive
+	c.received, c.heard, c.alive, c.excused = received, heard, alive, answered
 	c.mu.Unlock()
 	if silent != nil {
 		silent.Close()

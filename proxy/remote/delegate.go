@@ -2,6 +2,7 @@ package remote
 
 import (
 	"errors"
+	"math"
 	"slices"
 	"time"
 
@@ -33,7 +34,7 @@ func (r *Ranges) LeadsAll(rangeIDs []uint64) bool {
 
 // Reader returns a node that can serve a range, or 0 if this one does. It prefers the leader,
 // which is the first to resolve a write, and avoids nodes that were slow or are busier. The
-// sequencer's node needs no query, so it has the larger head start.
+// sequencer's node needs no query, so it has the larger head start, unless it is spared.
 func (r *Ranges) Reader(rangeID uint64) (node uint64) {
 	if r.IsHere(rangeID) {
 		return 0
@@ -46,6 +47,9 @@ func (r *Ranges) Reader(rangeID uint64) (node uint64) {
 		if node == r.cfg.NodeID || r.cfg.Descriptor(rangeID).ReplicaOn(node) == nil {
 			continue
 		}
+		if node == r.spared() {
+			return r.lessBusy(rangeID, node, math.MinInt32)
+		}
 		if node == r.cfg.Home() {
 			return r.lessBusy(rangeID, node, headStart)
 		}
@@ -57,9 +61,15 @@ func (r *Ranges) Reader(rangeID uint64) (node uint64) {
 // Overlap calls read for each of n at the same time.
 func (r *Ranges) Overlap(n int, read func(i int) error) error { return r.parallel(n, n, read) }
 
-// Delegate has a node run a request whose first range is rangeID.
-func (r *Ranges) Delegate(node, rangeID uint64, req *mvcc.Request, done func(*mvcc.Result, rangepb.WriteAnswer)) (withdraw func()) {
-	m := &rangepb.WriteRequest{ClusterId: r.cfg.ClusterID, RangeId: rangeID, Delegated: true}
+// WindowOf returns how long gets for a node may wait for each other. That is 0 unless it or the sequencer's
+// node has lately answered that it is short of CPU.
+func (r *Ranges) WindowOf(node uint64) time.Duration {
+	return time.Duration(max(r.contacts.windowMicros(node), r.contacts.windowMicros(r.cfg.Home()))) * time.Microsecond
+}
+
+// Delegate has a node run a request whose first range is rangeID. at is nil, or the sequencer's answer for a get.
+func (r *Ranges) Delegate(node, rangeID uint64, req *mvcc.Request, at *rangepb.ReadPoint, done func(*mvcc.Result, rangepb.WriteAnswer)) (withdraw func()) {
+	m := &rangepb.WriteRequest{ClusterId: r.cfg.ClusterID, RangeId: rangeID, Delegated: true, Point: at}
 	answered := func(out *rangepb.WriteResponse, err error) {
 		res, a := answerOf(rangeID, req, out, err)
 		if errors.Is(a.Err, ErrNotSent) {

@@ -93,6 +93,10 @@ func (c *contact) send(m *rangepb.WriteRequest, timing *stages.Stopwatch, done f
 	c.calls.Add(1)
 	pending := peer.Write(m, func(out *rangepb.WriteResponse, err error) {
 		c.calls.Add(-1)
+		if err == nil {
+			c.answered.Store(true)
+			c.windowMicros.Store(out.GetWindowMicros())
+		}
 		timing.Answered(out.GetStages())
 		done(out, c.explain(c.leaderCalls.end(call, err)))
 	})
@@ -132,6 +136,7 @@ func (c *contact) latch(rangeID, epoch uint64, owner *placementpb.TxnID, spans [
 		c.calls.Add(-1)
 		switch err = c.leaderCalls.end(call, err); {
 		case err == nil:
+			c.answered.Store(true)
 			err = rangewire.ErrorOf(out.GetFailure())
 		case !errors.Is(err, ErrNotSent):
 			// The node may hold the latch without anybody knowing. That of a replaced leader is void.
@@ -154,8 +159,9 @@ func (c *contact) latch(rangeID, epoch uint64, owner *placementpb.TxnID, spans [
 
 // unlatch ignores errors: the leader asks the sequencer about owners that are silent (R7).
 func (c *contact) unlatch(rangeID uint64, owner *placementpb.TxnID) {
-	m := &rangepb.UnlatchRequest{ClusterId: c.r.cfg.ClusterID, RangeId: rangeID, Owner: rangewire.OwnerOf(owner)}
-	c.call(rangepb.Ranges_Unlatch_FullMethodName, m, &rangepb.UnlatchResponse{}, c.r.cfg.ReadTimeout, func(error) {})
+	if peer, err := c.peer(); err == nil {
+		peer.Unlatch(&rangepb.UnlatchRequest{ClusterId: c.r.cfg.ClusterID, RangeId: rangeID, Owner: rangewire.OwnerOf(owner)})
+	}
 }
 
 // transfer is safe to repeat, so a lost call counts as not sent: the next node knows who leads.

@@ -16,13 +16,18 @@ import (
 // Latch requests a latch on the node's stream of latches. If it is cancelled after it has left,
 // a release follows it there.
 func (p *grpcPeer) Latch(m *rangepb.LatchRequest, done func(*rangepb.LatchResponse, error)) (cancel func()) {
-	size := proto.Size(m)
-	return p.latches.add(&rangepb.NumberedLatch{Latch: m}, size, func(out *rangepb.LatchResponse, err error) {
+	return p.latches.add(&rangepb.NumberedLatch{Latch: m}, proto.Size(m), func(out *rangepb.LatchResponse, err error) {
 		if errors.Is(err, context.Canceled) && !errors.Is(err, ErrNotSent) {
-			p.latches.add(&rangepb.NumberedLatch{Latch: m, Release: true}, size, func(*rangepb.LatchResponse, error) {})
+			p.Unlatch(&rangepb.UnlatchRequest{ClusterId: m.ClusterId, RangeId: m.RangeId, Owner: m.Owner})
 		}
 		done(out, err)
 	}).Cancel
+}
+
+// Unlatch implements Peer.
+func (p *grpcPeer) Unlatch(m *rangepb.UnlatchRequest) {
+	latch := &rangepb.LatchRequest{ClusterId: m.ClusterId, RangeId: m.RangeId, Owner: m.Owner}
+	p.latches.add(&rangepb.NumberedLatch{Latch: latch, Release: true}, proto.Size(latch), func(*rangepb.LatchResponse, error) {})
 }
 
 // packLatches is callStream.pack for latches.

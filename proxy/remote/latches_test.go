@@ -2,6 +2,7 @@ package remote
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"testing/synctest"
 
@@ -102,5 +103,39 @@ func TestACancelledLatchIsReleasedOnItsStream(t *testing.T) {
 			t.Errorf("%d latches were released", len(n.unlatched))
 		}
 		give(rangepb.LatchAnswer{Term: 1}) // too late
+	})
+}
+
+func TestOnlyTheNewestGiverOfALatchIsToldOfItsRelease(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		nodes := fakeWire{}
+		for id, term := range map[uint64]uint64{2: 5, 3: 6, 4: 7} {
+			give := func(done func(rangepb.LatchAnswer)) { done(rangepb.LatchAnswer{Term: term}) }
+			nodes[id] = &node{t: t, unlatched: make(chan uint64, 8), latch: give}
+		}
+		r := newRanges(t, newLayout([]string{""}, []uint64{2, 3, 4}).config(nodes))
+		expect := func(when string, want ...uint64) {
+			t.Helper()
+			r.Unlatch(1, &placementpb.TxnID{NodeId: 1, Number: 1})
+			synctest.Wait()
+			for id, n := range nodes {
+				if told := len(n.unlatched) > 0; told != slices.Contains(want, id) {
+					t.Errorf("%s: node %d was told: %v", when, id, told)
+				} else if told {
+					<-n.unlatched
+				}
+			}
+		}
+		latchAt := func(node uint64) {
+			r.learnLeader(1, node)
+			must(t, (<-startLatch(r, 1, nil)).Err)
+		}
+		expect("no giver is known", 2, 3, 4)
+		latchAt(3)
+		expect("one has given a latch", 3)
+		latchAt(2)
+		expect("a deposed leader has given one too", 3)
+		latchAt(4)
+		expect("the next leader has given one", 4)
 	})
 }

@@ -23,6 +23,8 @@ type Peer interface {
 	Write(m *rangepb.WriteRequest, done func(*rangepb.WriteResponse, error)) PendingWrite
 	// Latch requests a latch, with the errors of Write.
 	Latch(m *rangepb.LatchRequest, done func(*rangepb.LatchResponse, error)) (cancel func())
+	// Unlatch releases a latch, behind the requests for latches. It may be lost.
+	Unlatch(m *rangepb.UnlatchRequest)
 	// Call sends a request that is safe to repeat, and decodes the answer into out.
 	Call(method string, in, out proto.Message, done func(error)) (cancel func())
 	// Invoke is the blocking form of Call, for reads. Its errors are gRPC statuses.

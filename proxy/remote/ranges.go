@@ -136,6 +136,9 @@ type Ranges struct {
 
 // known is what was learned of a range from answers. Guarded by Ranges.mu.
 type known struct {
+	// giver has given this server a latch in giverTerm, and no other in a later one. It may be nil.
+	giver     endpoint
+	giverTerm uint64
 	// leader and reader are the nodes that led and answered reads last, 0: not known.
 	leader, reader uint64
 	// The replica on reader has an epoch at or above this one, and has resolved resolved.

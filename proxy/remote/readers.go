@@ -17,12 +17,12 @@ func (r *Ranges) lessBusy(rangeID, first uint64, lead int64) uint64 {
 	if fewest <= 0 {
 		return first
 	}
-	slow := r.knownOf(rangeID).slow
+	slow, spared := r.knownOf(rangeID).slow, r.spared()
 	voters := r.cfg.Descriptor(rangeID).Voters()
 	for i := range voters {
 		// Nodes begin at different replicas, or all would break ties alike.
 		node := voters[(r.cfg.NodeID+uint64(i))%uint64(len(voters))].GetNodeId()
-		if node == r.cfg.NodeID || slices.Contains(slow, node) || r.Unreachable(node) {
+		if node == r.cfg.NodeID || node == spared || slices.Contains(slow, node) || r.Unreachable(node) {
 			continue
 		}
 		if calls := r.contacts.get(node).sent(); calls < fewest {
@@ -30,6 +30,15 @@ func (r *Ranges) lessBusy(rangeID, first uint64, lead int64) uint64 {
 		}
 	}
 	return best
+}
+
+// spared returns the node that gets this one's reads only if no other can, or 0. That is the sequencer's, while this node is
+// a member and short of CPU: all members then keep it busy with their queries, and every read waits for it.
+func (r *Ranges) spared() (node uint64) {
+	if r.cfg.Local == nil || r.cfg.Pacer.CycleLength() == 0 {
+		return 0
+	}
+	return r.cfg.Home()
 }
 
 // sent counts the calls in flight that have left this node. Gets that wait for the same batch thus

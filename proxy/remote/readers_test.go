@@ -3,7 +3,10 @@ package remote
 import (
 	"maps"
 	"testing"
+	"time"
 
+	"github.com/hawser-kv/hawser/internal/capacity/batching"
+	"github.com/hawser-kv/hawser/internal/capacity/monitor"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
@@ -28,5 +31,66 @@ func TestGetsSpreadOverTheVotersThatAnswer(t *testing.T) {
 	}
 	if want := map[uint64]int{2: 4, 3: 5, 4: 4}; !maps.Equal(inFlight, want) {
 		t.Errorf("gets in flight by node: %v, want %v", inFlight, want)
+	}
+}
+
+func TestAMemberThatIsShortOfCPUSparesTheSequencersNode(t *testing.T) {
+	const home = 3
+	for name, c := range map[string]struct {
+		member, short, othersDown bool
+		toHome                    bool
+	}{
+		"spare CPU":         {member: true, toHome: true},
+		"short of CPU":      {member: true, short: true},
+		"a proxy":           {short: true, toHome: true},
+		"the others failed": {member: true, short: true, othersDown: true, toHome: true},
+	} {
+		var load monitor.Monitor
+		cfg := newLayout([]string{""}, []uint64{2, home, 4}).config(nil)
+		cfg.Pacer = batching.NewPacer(&load, time.Second, 1)
+		cfg.Pacer.Count(func() int64 { return 1000 })
+		for i := 0; c.short && i < 100; i++ {
+			load.WaitedForCPU(time.Second)
+		}
+		if c.member {
+			cfg.Local = &node{t: t}
+		}
+		r := newRanges(t, cfg)
+		r.cfg.Home = func() uint64 { return home }
+		r.learnLeader(1, home)
+		if c.othersDown {
+			r.contacts.get(2).end(errRemoved)
+			r.contacts.get(4).end(errRemoved)
+		}
+		for range 9 {
+			r.contacts.get(r.Reader(1)).calls.Add(1)
+		}
+		if gets := r.contacts.get(home).calls.Load(); (gets > 0) != c.toHome {
+			t.Errorf("%s: the sequencer's node has %d of the gets", name, gets)
+		}
+	}
+}
+
+func TestANodesLastAnswerTellsItsWindow(t *testing.T) {
+	peer := &answeringPeer{}
+	cfg := newLayout([]string{""}, []uint64{2}).config(nil)
+	cfg.Dial = func(uint64) Peer { return peer }
+	r := newRanges(t, cfg)
+	for _, window := range []time.Duration{5 * time.Millisecond, 0} {
+		peer.answer.WindowMicros = uint32(window.Microseconds())
+		r.contacts.get(2).send(&rangepb.WriteRequest{RangeId: 1}, nil, func(*rangepb.WriteResponse, error) {})
+		if got := r.WindowOf(2); got != window {
+			t.Errorf("the window is %v, want %v", got, window)
+		}
+	}
+	r.cfg.Home = func() uint64 { return 2 }
+	peer.answer.WindowMicros = 1
+	home := r.contacts.get(2)
+	home.send(&rangepb.WriteRequest{RangeId: 1}, nil, func(*rangepb.WriteResponse, error) {})
+	home.tick(true)
+	fresh := r.WindowOf(3)
+	home.tick(true)
+	if later := r.WindowOf(3); fresh != time.Microsecond || later != 0 {
+		t.Errorf("beside a busy sequencer another node's window is %v, and %v without news of it", fresh, later)
 	}
 }

@@ -155,3 +155,52 @@ func TestASmallClusterPingsWhileItCanMissNews(t *testing.T) {
 		}
 	}
 }
+
+// answeringPeer answers writes at once, and counts the pings, which it leaves unanswered.
+type answeringPeer struct {
+	Peer
+	pings  int
+	answer rangepb.WriteResponse
+}
+
+func (p *answeringPeer) Write(_ *rangepb.WriteRequest, done func(*rangepb.WriteResponse, error)) PendingWrite {
+	done(&p.answer, nil)
+	return answeredWrite{}
+}
+
+func (p *answeringPeer) Call(string, proto.Message, proto.Message, func(error)) func() {
+	p.pings++
+	return nothing
+}
+
+func (*answeringPeer) Close() {}
+
+type answeredWrite struct{}
+
+func (answeredWrite) Withdraw() {}
+func (answeredWrite) Cancel()   {}
+
+// Answers replace pings, and a node is silent a timeout after the last one, even if a roll call vouches for it.
+func TestANodeThatAnswersIsNotPinged(t *testing.T) {
+	const node = 2
+	for _, vouchedFor := range []bool{false, true} {
+		peer := &answeringPeer{}
+		cfg := newLayout([]string{""}, []uint64{node}).config(nil)
+		cfg.SilentAfter, cfg.Dial = time.Second, func(uint64) Peer { return peer }
+		cfg.After = func(time.Duration, func()) func() { return nothing }
+		r := newWithDefaults(cfg)
+		c := r.contacts.get(node)
+		c.calls.Store(1)
+		for range 2 * silentTicks {
+			c.send(&rangepb.WriteRequest{RangeId: 1}, nil, func(*rangepb.WriteResponse, error) {})
+			c.tick(vouchedFor)
+		}
+		pings, ticks := peer.pings, 0
+		for ; !r.Silent(node) && ticks < 100; ticks++ {
+			c.tick(vouchedFor)
+		}
+		if pings != 0 || ticks != silentTicks {
+			t.Errorf("vouched for: %v: %d pings among the answers, and silent %d ticks after them", vouchedFor, pings, ticks)
+		}
+	}
+}

@@ -3,8 +3,11 @@ package router
 import (
 	"errors"
 	"slices"
+	"time"
 
+	"github.com/hawser-kv/hawser/internal/stages"
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
@@ -51,7 +54,7 @@ func (o *write) delegate(node, rangeID uint64) (*mvcc.Result, error) {
 	o.reach = notDelegated
 	answer := &inbox[written]{t: o.t}
 	o.hold()
-	withdraw := o.r.cfg.Peers.Delegate(node, rangeID, o.req, func(res *mvcc.Result, a rangepb.WriteAnswer) {
+	withdraw := o.r.cfg.Peers.Delegate(node, rangeID, o.req, nil, func(res *mvcc.Result, a rangepb.WriteAnswer) {
 		o.letGo()
 		answer.put(written{res, a})
 	})
@@ -86,12 +89,46 @@ func (r *Router) readerOf(req *mvcc.Request) (node, rangeID uint64) {
 	return r.cfg.Peers.Reader(rangeID), rangeID
 }
 
-// delegateGet has another node run a linearizable read of one key. It falls back to an ordinary read
-// after an error, or if that node is slower than usual (getPatience).
+// manyRequests must be in progress here before gets wait for each other to relieve another node.
+const manyRequests = 16
+
+// getWindow returns how long a get for a node waits for others that can share a query of this server.
+// It is 0 while both have CPU to spare. The node then asks the sequencer itself, which is faster.
+func (r *Router) getWindow(node uint64) time.Duration {
+	if window := r.cfg.QueryWindow(); window > 0 || r.Pending() < manyRequests {
+		return window
+	}
+	return r.cfg.Peers.WindowOf(node)
+}
+
+// sharedPoint asks the sequencer for a get, together with the reads that arrive within a window. It returns nil
+// if that brings no revision.
+func (r *Router) sharedPoint(t *task, req *mvcc.Request, window time.Duration) *rangepb.ReadPoint {
+	req.Stages.Enter(stages.StageGrant)
+	d := r.dir.Load().Lookup(req.Range.Key)
+	a, err := await(t, func(done func(*placementpb.QueryAnswer, error)) func() {
+		return r.queries.join(queryKey{req.Permit, d.RangeId, d.Epoch}, window, done)
+	})
+	if err != nil || a.Refused {
+		return nil
+	}
+	return &rangepb.ReadPoint{RangeId: d.RangeId, Epoch: d.Epoch, Revision: a.Revision, Compacted: a.Compacted, Mark: a.Marks[0]}
+}
+
+// delegateGet has another node run a linearizable read of one key. While CPU is short, this server first asks the sequencer,
+// once for many gets. It falls back to an ordinary read after an error, or if that node is slower than usual (getPatience).
 func (r *Router) delegateGet(t *task, node, id uint64, req *mvcc.Request, fallback func() (*mvcc.Result, error)) (*mvcc.Result, error) {
+	var at *rangepb.ReadPoint
+	if window := r.getWindow(node); window > 0 {
+		at = r.sharedPoint(t, req, window)
+		// The gets of one answer choose their node together, and so share a message.
+		if node, id = r.readerOf(req); at == nil || node == 0 {
+			return fallback()
+		}
+	}
 	answer := &inbox[written]{t: t}
 	began, limit := r.cfg.Now(), r.patience.limit(r.cfg.RequestTimeout)
-	withdraw := r.cfg.Peers.Delegate(node, id, req, func(res *mvcc.Result, a rangepb.WriteAnswer) {
+	withdraw := r.cfg.Peers.Delegate(node, id, req, at, func(res *mvcc.Result, a rangepb.WriteAnswer) {
 		if res != nil {
 			r.patience.observe(r.cfg.Now().Sub(began), limit)
 		}

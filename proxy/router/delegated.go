@@ -42,8 +42,9 @@ type Delegated struct {
 // Delegated returns the router's side for other nodes.
 func (r *Router) Delegated() *Delegated { return &r.delegated }
 
-// Run runs a transaction whose ranges this node leads, or a get of a range that it serves.
-func (d *Delegated) Run(req *mvcc.Request, done func(*mvcc.Result, rangepb.WriteAnswer)) {
+// Run runs a transaction whose ranges this node leads, or a get of a range that it serves. If the sender
+// has asked the sequencer for that get, at is the answer. Otherwise it is nil.
+func (d *Delegated) Run(req *mvcc.Request, at *rangepb.ReadPoint, done func(*mvcc.Result, rangepb.WriteAnswer)) {
 	r, dir := d.r, d.r.dir.Load()
 	if dir == nil || !d.fits(dir, req) {
 		done(nil, rangepb.WriteAnswer{Err: &rangepb.Error{Kind: rangepb.NotLeader}})
@@ -55,7 +56,7 @@ func (d *Delegated) Run(req *mvcc.Request, done func(*mvcc.Result, rangepb.Write
 	}
 	d.start(done, func(t *task, share *Share) (*mvcc.Result, error) {
 		if req.Range != nil {
-			return r.query(t, req, share, true)
+			return r.query(t, req, at, share, true)
 		}
 		return d.transact(d.newWrite(t, req, share))
 	})

@@ -57,7 +57,7 @@ type slowReader struct{ alone }
 
 func (slowReader) Reader(uint64) uint64 { return 2 }
 
-func (slowReader) Delegate(_, _ uint64, _ *mvcc.Request, _ func(*mvcc.Result, rangepb.WriteAnswer)) func() {
+func (slowReader) Delegate(_, _ uint64, _ *mvcc.Request, _ *rangepb.ReadPoint, _ func(*mvcc.Result, rangepb.WriteAnswer)) func() {
 	return func() {}
 }
 

@@ -70,7 +70,7 @@ func TestHeldWritesRejectADelegatedTransaction(t *testing.T) {
 	w.sendCut()
 	w.router.held.Store(w.router.cfg.MaxHeldBytes)
 	var err error
-	w.router.Delegated().Run(putBoth("a", "z"), func(_ *mvcc.Result, a rangepb.WriteAnswer) { err = clientError(a.Err) })
+	w.router.Delegated().Run(putBoth("a", "z"), nil, func(_ *mvcc.Result, a rangepb.WriteAnswer) { err = clientError(a.Err) })
 	if !errors.Is(err, ErrTooManyRequests) {
 		t.Errorf("the transaction ends with %v", err)
 	}
@@ -93,7 +93,7 @@ func TestHeldWritesLeaveAReserveForADelegatedRelease(t *testing.T) {
 		w.router.held.Store(w.router.cfg.MaxHeldBytes / 4 * c.heldQuarters)
 		unanswered := errors.New("no answer")
 		err := unanswered
-		w.router.Delegated().Run(release, func(_ *mvcc.Result, a rangepb.WriteAnswer) { err = clientError(a.Err) })
+		w.router.Delegated().Run(release, nil, func(_ *mvcc.Result, a rangepb.WriteAnswer) { err = clientError(a.Err) })
 		for errors.Is(err, unanswered) && (len(spawned) > 0 || w.step()) {
 			due := spawned
 			spawned = nil
@@ -125,7 +125,7 @@ func TestADelegatedTransactionLeavesNoTimer(t *testing.T) {
 	cfg.Go, cfg.Slack, cfg.ElectionTimeout = w.exec, func() time.Duration { return time.Hour }, 4*time.Hour
 	w.ranges[2].latches[1<<40] = []mvcc.Access{{Start: []byte("z"), Write: true}}
 	var answer *rangepb.WriteAnswer
-	w.router.Delegated().Run(putBoth("a", "z"), func(_ *mvcc.Result, a rangepb.WriteAnswer) { answer = &a })
+	w.router.Delegated().Run(putBoth("a", "z"), nil, func(_ *mvcc.Result, a rangepb.WriteAnswer) { answer = &a })
 	for w.now <= cfg.RequestTimeout {
 		w.step()
 	}

@@ -1,6 +1,8 @@
 package router
 
 import (
+	"time"
+
 	"math"
 
 	"github.com/hawser-kv/hawser/internal/stages"
@@ -75,8 +77,11 @@ type Peers interface {
 	Reader(rangeID uint64) (node uint64)
 	// Overlap calls read for each of n at the same time, and returns their errors. It blocks.
 	Overlap(n int, read func(i int) error) error
-	// Delegate has a node run a request whose first range is rangeID.
-	Delegate(node, rangeID uint64, req *mvcc.Request, done func(*mvcc.Result, rangepb.WriteAnswer)) (withdraw func())
+	// WindowOf returns how long gets for a node may wait for each other. That is 0 unless it or the sequencer's
+	// node has lately answered that it is short of CPU.
+	WindowOf(node uint64) time.Duration
+	// Delegate has a node run a request whose first range is rangeID. at is nil, or the sequencer's answer for a get.
+	Delegate(node, rangeID uint64, req *mvcc.Request, at *rangepb.ReadPoint, done func(*mvcc.Result, rangepb.WriteAnswer)) (withdraw func())
 	// DelegateRevoke has the sequencer's node revoke a lease. If that is this node, or unknown,
 	// the error is of kind Dropped.
 	DelegateRevoke(permit uint64, lease int64, timing *stages.Stopwatch, done func(rangepb.WriteAnswer)) (withdraw func())

@@ -39,6 +39,7 @@ type alone struct{ Peers }
 func (alone) CommonLeader([]uint64) (node uint64, here bool) { return 1, true }
 func (alone) LeadsAll([]uint64) bool                         { return true }
 func (alone) Reader(uint64) (node uint64)                    { return 0 }
+func (alone) WindowOf(uint64) time.Duration                  { return 0 }
 
 func (alone) DelegateRevoke(_ uint64, _ int64, _ *stages.Stopwatch, done func(rangepb.WriteAnswer)) func() {
 	done(rangepb.WriteAnswer{Err: &rangepb.Error{Kind: rangepb.Dropped}})

@@ -74,6 +74,8 @@ type readPlan struct {
 	timing *stages.Stopwatch
 	// leases are asked about (Point.leaseExists).
 	leases []int64
+	// given is what the sequencer has answered the sender of a delegated get, or nil. It serves one attempt at most.
+	given *rangepb.ReadPoint
 }
 
 // read performs a read.
@@ -136,9 +138,13 @@ func (o *read) attempt(dir *Directory) error {
 	}
 	o.timing.Enter(stages.StageGrant)
 	pieces := dir.Pieces(o.spans)
-	a, err := o.query(pieces)
-	if err != nil {
-		return err
+	a := o.takeGiven(pieces)
+	asks := a == nil
+	var err error
+	if asks {
+		if a, err = o.query(pieces); err != nil {
+			return err
+		}
 	}
 	point := Point{Revision: a.Revision, Compacted: compactedOf(a.Compacted), missing: a.Missing}
 	if point.At, err = point.resolve(o.rev); err != nil {
@@ -157,8 +163,21 @@ func (o *read) attempt(dir *Directory) error {
 		o.share.pause()
 		return o.failed(err)
 	}
-	o.r.Saw(point.Revision)
+	if asks { // The sequencer owes a cut only to the node that it has answered.
+		o.r.Saw(point.Revision)
+	}
 	return nil
+}
+
+// takeGiven returns the answer that came with a delegated get, once. It returns nil unless that names
+// the range and the epoch in which this node finds the key, since it is valid for no others.
+func (o *read) takeGiven(pieces []rangepb.Piece) *placementpb.QueryAnswer {
+	at := o.given
+	o.given = nil
+	if at == nil || len(pieces) != 1 || pieces[0].RangeID != at.RangeId || pieces[0].Epoch != at.Epoch {
+		return nil
+	}
+	return &placementpb.QueryAnswer{Revision: at.Revision, Compacted: at.Compacted, Marks: []int64{at.Mark}}
 }
 
 // query asks the sequencer for R, and for the m of each piece.

@@ -54,13 +54,13 @@ func (r *Router) do(t *task, req *mvcc.Request, share *Share, gated bool) (*mvcc
 		return o.run()
 	}
 	if node, id := r.readerOf(req); node != 0 {
-		return r.delegateGet(t, node, id, req, func() (*mvcc.Result, error) { return r.query(t, req, share, gated) })
+		return r.delegateGet(t, node, id, req, func() (*mvcc.Result, error) { return r.query(t, req, nil, share, gated) })
 	}
-	return r.query(t, req, share, gated)
+	return r.query(t, req, nil, share, gated)
 }
 
-// query performs a request that only reads, on this node.
-func (r *Router) query(t *task, req *mvcc.Request, share *Share, gated bool) (*mvcc.Result, error) {
+// query performs a request that only reads, on this node. at is readPlan.given.
+func (r *Router) query(t *task, req *mvcc.Request, at *rangepb.ReadPoint, share *Share, gated bool) (*mvcc.Result, error) {
 	res := new(mvcc.Result)
 	var plan readPlan
 	if req.Range != nil {
@@ -68,7 +68,7 @@ func (r *Router) query(t *task, req *mvcc.Request, share *Share, gated bool) (*m
 	} else {
 		plan = r.planTxn(req, share, res)
 	}
-	plan.timing, plan.gated = req.Stages, gated
+	plan.timing, plan.gated, plan.given = req.Stages, gated, at
 	if err := r.read(t, &plan); err != nil {
 		return nil, err
 	}

@@ -13,8 +13,9 @@ type sharedQueries struct {
 	cfg *Config
 
 	mu sync.Mutex
-	// open has the queries that are not made yet.
-	open map[queryKey]*sharedQuery
+	// open has the queries that are not made yet, and order their keys in the order of their first readers.
+	open  map[queryKey]*sharedQuery
+	order []queryKey
 }
 
 type queryKey struct{ permit, rangeID, epoch uint64 }
@@ -40,6 +41,7 @@ func (s *sharedQueries) query(permit uint64, ranges []*placementpb.RangeEpoch, d
 	return s.cfg.Sequencer.Query(permit, ranges, done)
 }
 
+// join adds a reader to an open query. The first one sets the window for all ranges, so that their queries share a message.
 func (s *sharedQueries) join(key queryKey, window time.Duration, done queryDone) (withdraw func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -47,7 +49,9 @@ func (s *sharedQueries) join(key queryKey, window time.Duration, done queryDone)
 	if q == nil {
 		q = &sharedQuery{withdraw: func() {}}
 		s.open[key] = q
-		s.cfg.After(window, func() { s.send(key, q) })
+		if s.order = append(s.order, key); len(s.order) == 1 {
+			s.cfg.After(window, s.sendAll)
+		}
 	}
 	place := len(q.readers)
 	q.readers = append(q.readers, done)
@@ -55,9 +59,21 @@ func (s *sharedQueries) join(key queryKey, window time.Duration, done queryDone)
 	return func() { s.leave(q, place) }
 }
 
-// send closes a query to further readers, and makes it.
-func (s *sharedQueries) send(key queryKey, q *sharedQuery) {
+// sendAll ends the window.
+func (s *sharedQueries) sendAll() {
 	s.mu.Lock()
+	keys := s.order
+	s.order = nil
+	s.mu.Unlock()
+	for _, key := range keys {
+		s.send(key)
+	}
+}
+
+// send closes a query to further readers, and makes it.
+func (s *sharedQueries) send(key queryKey) {
+	s.mu.Lock()
+	q := s.open[key]
 	delete(s.open, key)
 	wanted := q.waiting > 0
 	s.mu.Unlock()

@@ -9,7 +9,7 @@ import (
 
 // Delegated runs whole requests for other nodes: router.Delegated. No method blocks.
 type Delegated interface {
-	Run(req *mvcc.Request, done func(*mvcc.Result, rangepb.WriteAnswer))
+	Run(req *mvcc.Request, at *rangepb.ReadPoint, done func(*mvcc.Result, rangepb.WriteAnswer))
 	AnswerNoEffect(req *mvcc.Request, done func(*mvcc.Result, rangepb.WriteAnswer))
 	Revoke(permit uint64, lease int64, timing *stages.Stopwatch, done func(rangepb.WriteAnswer))
 }
@@ -47,7 +47,7 @@ func (s *Server) submit(m *rangepb.WriteRequest, timing *stages.Stopwatch, done 
 	req.Stages = timing
 	switch {
 	case m.GetDelegated():
-		s.delegated.Run(req, done)
+		s.delegated.Run(req, m.GetPoint(), done)
 	case m.GetAnswerNoEffect():
 		s.cfg.Ranges.Write(m.GetRangeId(), m.GetEpoch(), req, func(res *mvcc.Result, a rangepb.WriteAnswer) {
 			if a.NoEffect && a.Err == nil {

@@ -38,14 +38,18 @@ func (x *WriteResult) Encode() *rangepb.NumberedAnswer {
 // maxAnswersBytes is the size at which a message with answers is closed.
 const maxAnswersBytes = 1 << 20
 
-// sendAnswers sends a batch of answers to writes.
+// sendAnswers sends a batch of answers to writes. Each tells whether this node is short of CPU.
 func (s *Server) sendAnswers(g grpc.BidiStreamingServer[rangepb.WritesRequest, rangepb.WritesResponse], list []WriteResult) error {
 	var (
 		answers []*rangepb.NumberedAnswer
 		size    int
 	)
+	window := uint32(s.cfg.Pacer.SendersWindow().Microseconds())
 	for i := range list {
 		m := list[i].Encode()
+		if m.Answer != nil {
+			m.Answer.WindowMicros = window
+		}
 		answers = append(answers, m)
 		if size += len(m.Answer.GetResult()); size >= maxAnswersBytes || i == len(list)-1 {
 			if err := g.Send(&rangepb.WritesResponse{Answers: answers}); err != nil {

@@ -67,7 +67,7 @@ var scaleMutants = []mutant{
 		change: "A member that gets heartbeats pings neither an absent node nor one for which a call waits.",
 		edits: []edit{
 			{"proxy/remote/rollcall.go", "slices.Contains(c.absent, node)", "slices.Contains(c.absent, 0)"},
-			{"proxy/remote/contacts.go", " || c.calls.Load() > 0", ""},
+			{"proxy/remote/contacts.go", " || c.calls.Load() > 0 && !answered", ""},
 		},
 	},
 	{

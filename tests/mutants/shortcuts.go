@@ -268,6 +268,12 @@ var shortcutMutants = []mutant{
 		},
 	},
 	{
+		name: "point-lacks-its-mark", rule: "R5",
+		change: "A get that is delegated with the sequencer's answer does not make the replica wait for m.",
+		edits:  []edit{{"proxy/router/delegate.go", "Mark: a.Marks[0]", "Mark: 1"}},
+		test:   &unitTest{"./proxy/router", "TestDelegatedGetsShareTheSendersQueryOnlyWhileCPUIsShort"},
+	},
+	{
 		name: "heads-forget-a-key", rule: "R7",
 		change: "The heads of a latch say that a key with several versions does not exist.",
 		edits:  []edit{{"range/remote/latches.go", "if kv != nil {", "if kv != nil && kv.Version == 1 {"}},

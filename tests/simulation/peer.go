@@ -235,6 +235,11 @@ func (p *peer) Latch(m *rangepb.LatchRequest, done func(*rangepb.LatchResponse, 
 	}).Cancel
 }
 
+// Unlatch implements remote.Peer.
+func (p *peer) Unlatch(m *rangepb.UnlatchRequest) {
+	p.Call(rangepb.Ranges_Unlatch_FullMethodName, m, &rangepb.UnlatchResponse{}, func(error) {})
+}
+
 // Call implements remote.Peer.
 func (p *peer) Call(method string, in, out proto.Message, done func(error)) (cancel func()) {
 	p.to.w.diverger.sent(in)

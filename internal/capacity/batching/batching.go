@@ -26,8 +26,12 @@ const (
 	shortestCycle = 500 * time.Microsecond
 	// cyclesPerElection bounds a cycle to a fifth of the usual heartbeat interval, since ticks and votes wait for one too.
 	cyclesPerElection = 50
+	// On part of a core, a cycle's messages take as much longer as all else. The bound grows likewise, up to a heartbeat interval.
+	fewestCyclesPerElection = 10
 	// windowsPerCycle keeps the wait for a shared query short beside that for the cycle in which it leaves.
 	windowsPerCycle = 4
+	// From longCycle on, other servers ask the sequencer in this one's place. They may have no cycles, so their window is longer.
+	longCycle, sendersWindowsPerCycle = 4 * time.Millisecond, 2
 )
 
 // Pacer has the cycles of one server. It is safe for concurrent use. A nil Pacer holds nothing back.
@@ -48,9 +52,10 @@ type Pacer struct {
 	next chan struct{}
 }
 
-// NewPacer returns the pacer of a server. It holds nothing back before Count is called.
-func NewPacer(m *monitor.Monitor, electionTimeout time.Duration) *Pacer {
-	return &Pacer{monitor: m, longest: electionTimeout / cyclesPerElection}
+// NewPacer returns the pacer of a server with a CPU quota, in cores. It holds nothing back before Count is called.
+func NewPacer(m *monitor.Monitor, electionTimeout time.Duration, cores float64) *Pacer {
+	cycles := max(cyclesPerElection*min(cores, 1), fewestCyclesPerElection)
+	return &Pacer{monitor: m, longest: time.Duration(float64(electionTimeout) / cycles)}
 }
 
 // Count sets what counts the requests in progress at this server. The parts that know them need the pacer
@@ -75,6 +80,15 @@ func (p *Pacer) CycleLength() time.Duration {
 // QueryWindow returns how long a read may wait for others that can share its query.
 func (p *Pacer) QueryWindow() time.Duration {
 	return p.CycleLength() / windowsPerCycle
+}
+
+// SendersWindow returns how long other servers may gather their gets for this one, to spare it the queries. It is 0 unless CPU is
+// very short. The requests in progress do not count, because gathered ones arrive and leave together.
+func (p *Pacer) SendersWindow() time.Duration {
+	if p == nil || p.length() < longCycle {
+		return 0
+	}
+	return p.length() / sendersWindowsPerCycle
 }
 
 // length returns 0 while the server has CPU to spare, or is alone.

@@ -12,7 +12,7 @@ import (
 const longest = 20 * time.Millisecond
 
 func withPending(pending int64) *Pacer {
-	p := NewPacer(new(monitor.Monitor), cyclesPerElection*longest)
+	p := NewPacer(new(monitor.Monitor), cyclesPerElection*longest, 2)
 	p.Count(func() int64 { return pending })
 	return p
 }
@@ -115,5 +115,30 @@ func TestTheOnlyMemberHasNoCyclesAndSharesNoQueries(t *testing.T) {
 	}
 	if cycle := p.CycleLength(); cycle != 0 {
 		t.Errorf("the only member has cycles of %v", cycle)
+	}
+}
+
+func TestTheLongestCycleGrowsOnPartOfACore(t *testing.T) {
+	for cores, want := range map[float64]time.Duration{16: 20 * time.Millisecond, 1: 20 * time.Millisecond, 0.5: 40 * time.Millisecond, 0.01: 100 * time.Millisecond} {
+		p := NewPacer(new(monitor.Monitor), time.Second, cores)
+		for range 100 {
+			p.monitor.WaitedForCPU(time.Second)
+		}
+		if got := p.length(); got != want {
+			t.Errorf("%v cores: a cycle of %v, want %v", cores, got, want)
+		}
+	}
+}
+
+func TestOnlyLongCyclesMakeSendersGatherTheirGets(t *testing.T) {
+	slightly := withPending(1000)
+	for range 100 {
+		slightly.monitor.WaitedForCPU(100 * time.Microsecond)
+	}
+	if got := slightly.SendersWindow(); got != 0 || slightly.CycleLength() == 0 {
+		t.Errorf("a window of %v with cycles of %v", got, slightly.CycleLength())
+	}
+	if got := saturated(0).SendersWindow(); got != longest/sendersWindowsPerCycle {
+		t.Errorf("a window of %v between two batches of a saturated server", got)
 	}
 }
