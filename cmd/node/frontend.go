@@ -115,7 +115,11 @@ func (f *Frontend) serveCut(cut *placementpb.Cut) {
 	f.Floors.Cut(cut)
 	f.Members.Set(cut.Nodes)
 	if cut.Nodes != nil {
-		f.cfg.pacer.Alone.Store(len(cut.Nodes.Nodes) == 1 && cut.Nodes.Get(f.NodeID) != nil)
+		members, isMember := len(cut.Nodes.Nodes), cut.Nodes.Get(f.NodeID) != nil
+		f.cfg.pacer.Alone.Store(members == 1 && isMember)
+		if !isMember {
+			f.Keyspace.Admission.StandFor(members)
+		}
 	}
 	f.Proxies.Cut(cut)
 	f.BackupProgress.Cut(cut)

@@ -63,6 +63,8 @@ const (
 	// overloadPeriod is how long a node counts as overloaded after a rejection. It spans the gaps
 	// between rejections, in which clients back off and queues fill again.
 	overloadPeriod = 10 * time.Second
+	// smallWindow is the lowest limit for reads and for small writes. It fills the batches of membersPerWindow members.
+	smallWindow, membersPerWindow = 256 * requestCost, 3
 )
 
 // Controller admits the requests of one node. It is safe for concurrent use.
@@ -126,16 +128,31 @@ func New(cfg Config, hasRoom func(bytes int64, urgent bool) bool) *Controller {
 		}
 	}
 	// Small requests are cheap only in batches, so they may queue for longer.
-	open(Read, 256*requestCost, 10*time.Millisecond, stuckAfter)
+	open(Read, smallWindow, 10*time.Millisecond, stuckAfter)
 	if cfg.Window == 0 {
 		c.lanes[Read].fewest = 128
 	}
-	open(Write, 256*requestCost, 10*time.Millisecond, stuckAfter)
+	open(Write, smallWindow, 10*time.Millisecond, stuckAfter)
 	open(BulkWrite, 512<<10, 2*time.Millisecond, stuckAfter)
 	// Scans need only a processor, so their window is fixed.
 	open(Scan, int64(max(cfg.Cores*3/4, 1))*sliceBytes, 0, scanStuckAfter)
 	open(Fetch, 2*sliceBytes, 10*time.Millisecond, stuckAfter)
 	return c
+}
+
+// StandFor says that this server is a proxy for a number of members. The lowest limits for small requests then
+// grow with those, as their sum would if the clients used the members themselves.
+func (c *Controller) StandFor(members int) {
+	if c.cfg.Window != 0 {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, l := range []Lane{Read, Write} {
+		w := &c.lanes[l].window
+		w.lowest = min(smallWindow*int64(max(members, membersPerWindow))/membersPerWindow, w.highest)
+		w.limit = max(w.limit, w.lowest)
+	}
 }
 
 // Submit asks for admission. The caller starts the work when the ticket is admitted, and calls Done

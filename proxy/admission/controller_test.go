@@ -418,3 +418,24 @@ func forKeys(client mvcc.Client, req *mvcc.Request) Request {
 func budgetOf(cfg Config) *workbudget.Budget {
 	return workbudget.New(cfg.Now, new(monitor.Monitor), 2)
 }
+
+func TestAProxyAdmitsMoreForMoreMembers(t *testing.T) {
+	admitted := func(cfg Config, members ...int) (n int) {
+		c := new(model).node(cfg)
+		for _, m := range members {
+			c.StandFor(m)
+		}
+		for submit(t, c, put("", 1, 0)).Immediate() {
+			n++
+		}
+		return n
+	}
+	member := admitted(Config{})
+	if one, three, nine := admitted(Config{}, 1), admitted(Config{}, 3), admitted(Config{}, 9); one != member || three != member || nine/member != 3 {
+		t.Errorf("a member admits %d puts, and a proxy for one, three and nine members %d, %d and %d", member, one, three, nine)
+	}
+	small := Config{MaxBytes: 16 << 20}
+	if n := admitted(small, 100); int64(n)*requestCost > small.MaxBytes/8 {
+		t.Errorf("a proxy with little memory admits %d puts", n)
+	}
+}
