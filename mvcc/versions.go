@@ -178,7 +178,7 @@ const maxNewerSteps = 16
 
 // next leaves the current row. It seeks past a long run of versions above the revision, so that a page
 // from the middle of a key's history costs what it returns.
-func (p *pinnedVersions) next(r row) bool {
+func (p *pinnedVersions) next(r *row) bool {
 	it := p.cursor.it
 	if p.newer++; r.modRevision <= p.retention.Revision {
 		p.newer = 0
@@ -200,7 +200,7 @@ func (p *pinnedVersions) Each(visit func(key, row []byte) error) error {
 		c.it.SetBounds(b.lower, b.upper)
 		p.retention.Compacted = b.compacted
 		var r row
-		for ok := c.it.First(); c.onVersion(ok, &r); ok = p.next(r) {
+		for ok := c.it.First(); c.onVersion(ok, &r); ok = p.next(&r) {
 			row, err := c.it.ValueAndErr()
 			if err != nil {
 				return fmt.Errorf("mvcc: read pinned versions: %w", err)

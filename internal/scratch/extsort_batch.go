@@ -18,11 +18,11 @@ const (
 	minRadixEntries = 24
 )
 
-// batch holds records in memory. Keys fill its arena from the start and values from the end, so a sort reads no values
+// batch holds records in memory. Values fill its arena from the start and keys from the end, so a sort reads no values
 // into the processor's cache.
 type batch struct {
 	arena []byte
-	// keyBytes and valueBytes are what is used at each end. A key follows a record's header and its value's distance from the end.
+	// keyBytes and valueBytes are what is used at each end. A key follows a record's header and its value's offset.
 	keyBytes, valueBytes int
 	entries, buffer      []entry
 }
@@ -30,20 +30,23 @@ type batch struct {
 type entry struct {
 	// digits is an abbreviated key: where those of two entries differ, they order the keys.
 	digits uint64
+	// offset is that of its header, counted from the end of the arena.
 	offset int
 }
 
 func (b *batch) bytes() int  { return b.keyBytes + b.valueBytes }
 func (b *batch) memory() int { return b.bytes() + len(b.entries)*entryBytes }
 
+func (b *batch) header(e entry) record { return b.arena[len(b.arena)-e.offset:] }
+
 func (b *batch) key(e entry) []byte {
-	start := e.offset + keyHeaderBytes
-	return b.arena[start : start+record(b.arena[e.offset:]).keyBytes()]
+	header := b.header(e)
+	return header[keyHeaderBytes:][:header.keyBytes()]
 }
 
 func (b *batch) value(e entry) []byte {
-	header := record(b.arena[e.offset:])
-	return b.arena[len(b.arena)-int(binary.LittleEndian.Uint64(header[headerBytes:])):][:header.valueBytes()]
+	header := b.header(e)
+	return b.arena[binary.LittleEndian.Uint64(header[headerBytes:]):][:header.valueBytes()]
 }
 
 // add appends a record. limit is the size that the batch may reach.
@@ -51,12 +54,14 @@ func (b *batch) add(key, value []byte, limit int) {
 	if size := b.bytes() + keyHeaderBytes + len(key) + len(value); size > len(b.arena) {
 		b.grow(size, limit)
 	}
-	b.entries = append(b.entries, entry{offset: b.keyBytes})
-	b.valueBytes += len(value)
-	copy(b.arena[len(b.arena)-b.valueBytes:], value)
-	keys := appendHeader(b.arena[:b.keyBytes], key, value)
-	keys = binary.LittleEndian.AppendUint64(keys, uint64(b.valueBytes))
-	b.keyBytes = len(append(keys, key...))
+	b.keyBytes += keyHeaderBytes + len(key)
+	e := entry{offset: b.keyBytes}
+	b.entries = append(b.entries, e)
+	header := b.header(e)
+	appendHeader(header[:0], key, value)
+	binary.LittleEndian.PutUint64(header[headerBytes:], uint64(b.valueBytes))
+	copy(header[keyHeaderBytes:], key)
+	b.valueBytes += copy(b.arena[b.valueBytes:], value)
 }
 
 // grow makes the arena at least size bytes long. A large one takes its limit in one step, which leaves less garbage.
@@ -67,8 +72,8 @@ func (b *batch) grow(size, limit int) {
 		size *= 2
 	}
 	arena := make([]byte, size)
-	copy(arena, b.arena[:b.keyBytes])
-	copy(arena[size-b.valueBytes:], b.arena[len(b.arena)-b.valueBytes:])
+	copy(arena, b.arena[:b.valueBytes])
+	copy(arena[size-b.keyBytes:], b.arena[len(b.arena)-b.keyBytes:])
 	b.arena = arena
 }
 
