@@ -173,10 +173,10 @@ var sections = []section{
 	},
 	{
 		name: "capped-cpu", run: scaling.CappedCPU,
-		full:  harness.Sizes{Rounds: 1, Keys: 20_000, MB: 4096, Settle: 40 * second, Time: 50 * second, Period: 25 * second},
+		full:  harness.Sizes{Rounds: 1, Keys: 20_000, MB: 4096, Settle: 40 * second, Time: 35 * second, Period: 18 * second},
 		quick: harness.Sizes{Rounds: 1, Keys: 1000, MB: 4, Settle: second, Time: 2 * second, Period: 1800 * time.Millisecond},
 		plan: func(s harness.Sizes) time.Duration {
-			return times(s, 1, minute+time.Duration(s.MB)*50*time.Millisecond+s.Settle+7*s.Time)
+			return times(s, 1, minute+time.Duration(s.MB)*95*time.Millisecond+2*s.Settle+7*s.Time)
 		},
 	},
 	{

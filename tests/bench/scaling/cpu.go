@@ -96,19 +96,23 @@ func measureCapped(ctx context.Context, r *harness.Run, all []*harness.Cluster) 
 }
 
 // warmUp stores the keys of a work, and reads them at full speed. A rationed member would need minutes to fill its
-// caches and to grow its heap.
+// caches and to grow its heap. It also waits for the ranges again, because a restart gives the planner new figures.
 func warmUp(ctx context.Context, r *harness.Run, all []*harness.Cluster, w work) error {
 	if err := fillKeys(ctx, all, r.Keys, w); err != nil {
 		return err
 	}
 	return harness.Together(ctx, len(all), func(ctx context.Context, i int) error {
 		conns := harness.Pool(all[i].Conns)
-		return harness.Each(ctx, clientsPerMember(r.Keys)*len(conns), r.Keys, func(ctx context.Context, client, key int) error {
+		err := harness.Each(ctx, clientsPerMember(r.Keys)*len(conns), r.Keys, func(ctx context.Context, client, key int) error {
 			return harness.Retry(ctx, 100*time.Millisecond, func() error {
 				_, err := harness.Get(ctx, conns.Conn(client), harness.Key(key))
 				return err
 			})
 		})
+		if err == nil && all[i].Name != harness.Etcd {
+			_, err = awaitRestFor(ctx, all[i], r.Settle/4)
+		}
+		return err
 	})
 }
 
