@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
+	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -27,7 +28,7 @@ func (s *Store) Apply(b *pebble.Batch, rev int64, effs []Effect) error {
 	}
 	s.counts.tend(len(effs))
 	var few [4]counts.Change
-	changes := few[:0]
+	changes := slices.Grow(few[:0], len(effs))
 	var spans []pendingDeletion
 	for i := range effs {
 		e := &effs[i]

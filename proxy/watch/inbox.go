@@ -2,6 +2,7 @@ package watch
 
 import (
 	"bytes"
+	"slices"
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -24,6 +25,7 @@ type arrival struct {
 
 // add takes events. If there is no room, it leaves all that it has to history.
 func (in *inbox) add(events []mvcc.Event, remote bool) {
+	in.events = slices.Grow(in.events, len(events))
 	for i := range events {
 		in.bytes += sizeOf(&events[i])
 		in.events = append(in.events, arrival{events[i], remote})

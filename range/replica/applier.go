@@ -220,6 +220,7 @@ func (a *applier) applyCommand(b *pebble.Batch, c *command) (refused string, err
 				return "", err
 			}
 		}
+		a.outcome.events = slices.Grow(a.outcome.events, len(c.decoded))
 		for i := range c.decoded {
 			a.outcome.events = append(a.outcome.events, mvcc.EventOf(c.decoded[i], c.revision))
 		}
