@@ -396,8 +396,8 @@ bench-programs:
 	$(MAKE) build STATIC=$(or $(STATIC),1) COMMIT=$(subst $() ,,$(BENCH_COMMIT))
 	go build -o bin/benchmarks/ ./tests/bench
 
-.PHONY: bench bench-soak bench-large bench-kube-storm bench-quick bench-release bench-stores bench-neighbour bench-micro
-bench: bench-programs ## measure and publish all figures but the next two; resumes if interrupted (needs root and iproute2)
+.PHONY: bench bench-soak bench-large bench-work bench-kube-storm bench-quick bench-release bench-stores bench-neighbour bench-micro
+bench: bench-programs ## measure and publish all figures but the next three; resumes if interrupted (needs root and iproute2)
 	bin/benchmarks/bench $(BENCHFLAGS)
 
 bench-soak: bench-programs ## measure and publish 30 minutes of the Kubernetes workload on one node with 30 GB
@@ -406,11 +406,15 @@ bench-soak: bench-programs ## measure and publish 30 minutes of the Kubernetes w
 bench-large: bench-programs ## measure and publish a store of 100 million keys (30 to 50 minutes)
 	bin/benchmarks/bench -run hundred-million $(BENCHFLAGS)
 
+WORK_SECTIONS := work-small-values,work-large-values,work-three-members,work-twenty-million
+bench-work: bench-programs ## measure and publish loads, gets, puts and snapshots on large stores (25 minutes)
+	bin/benchmarks/bench -run $(WORK_SECTIONS) $(BENCHFLAGS)
+
 bench-kube-storm: build ## measure other writes beside a storm of Kubernetes' events, with and without rules (15 minutes); publishes nothing
 	HAWSER_BINARY=$(CURDIR)/bin/hawser .ci/kube-migration -run '^$$' -bench '^BenchmarkEventStorm$$' -benchtime 20x -timeout 30m $(TESTFLAGS)
 
-bench-quick: bench-programs ## check those three with tiny sizes; writes to bin/bench-quick
-	bin/benchmarks/bench -quick -again -out bin/bench-quick -run all,soak,hundred-million $(BENCHFLAGS)
+bench-quick: bench-programs ## check those four with tiny sizes; writes to bin/bench-quick
+	bin/benchmarks/bench -quick -again -out bin/bench-quick -run all,soak,hundred-million,$(WORK_SECTIONS) $(BENCHFLAGS)
 
 bench-release: build bin/releases/$(RELEASE)/hawser ## the README's benchmarks at small sizes, in turn with the latest release (needs root and iproute2)
 	go build -o bin/benchmarks/ ./tests/bench

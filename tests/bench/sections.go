@@ -56,10 +56,10 @@ func planIsolation(s harness.Sizes) time.Duration { return times(s, 2, 3*second+
 func planMetaGroup(s harness.Sizes) time.Duration { return 15*second + times(s, 4, s.Time) }
 
 func planWork(s harness.Sizes) time.Duration {
-	return times(s, 2, 30*second+time.Duration(s.Keys)*50*time.Microsecond+2*s.Time)
+	return times(s, 2, 30*second+time.Duration(s.Keys)*50*time.Microsecond+6*s.Time)
 }
 
-var quickWork = harness.Sizes{Rounds: 1, Keys: 2000, Settle: second / 5, Time: second / 2}
+var quickWork = harness.Sizes{Rounds: 1, Keys: 2000, Settle: second / 5, Time: second / 5}
 
 var quickIsolation = harness.Sizes{Rounds: 1, Keys: 40, MB: 3, Settle: second / 5, Time: second, Period: second / 2}
 
@@ -204,29 +204,26 @@ var sections = []section{
 		quick: harness.Sizes{Rounds: 1, Keys: 10_000, Settle: second / 2, Skip: []string{harness.Etcd}},
 		plan:  func(harness.Sizes) time.Duration { return 30 * minute },
 	},
-}
-
-// unpublished sections have no table. They run only by name, and with -out.
-var unpublished = []section{
 	{
-		name: "work-small-values", run: large.Work(1, 100), plan: planWork, ownCommand: onlyByName, quick: quickWork,
-		full: harness.Sizes{Rounds: 3, Keys: 1_500_000, Settle: second, Time: 4 * second},
+		name: "work-small-values", run: large.Work(1, 100), plan: planWork, ownCommand: workCommand, quick: quickWork,
+		full: harness.Sizes{Rounds: 1, Keys: 1_500_000, Settle: second, Time: 3 * second},
 	},
 	{
-		name: "work-large-values", run: large.Work(1, 4096), plan: planWork, ownCommand: onlyByName, quick: quickWork,
-		full: harness.Sizes{Rounds: 3, Keys: 150_000, Settle: second, Time: 4 * second},
+		name: "work-large-values", run: large.Work(1, 4096), plan: planWork, ownCommand: workCommand, quick: quickWork,
+		full: harness.Sizes{Rounds: 1, Keys: 150_000, Settle: second, Time: 3 * second},
 	},
 	{
-		name: "work-three-members", run: large.Work(3, 100), plan: planWork, ownCommand: onlyByName, quick: quickWork,
-		full: harness.Sizes{Rounds: 3, Keys: 500_000, Settle: second, Time: 4 * second},
+		name: "work-three-members", run: large.Work(3, 100), plan: planWork, ownCommand: workCommand, quick: quickWork,
+		full: harness.Sizes{Rounds: 1, Keys: 500_000, Settle: second, Time: 3 * second},
 	},
 	{
-		name: "work-twenty-million", run: large.Work(1, 100), plan: planWork, ownCommand: onlyByName, quick: quickWork,
-		full: harness.Sizes{Rounds: 1, Keys: 20_000_000, Settle: 3 * second, Time: 10 * second},
+		name: "work-twenty-million", run: large.Growth, ownCommand: workCommand, quick: quickWork,
+		full: harness.Sizes{Rounds: 1, Keys: 20_000_000, Settle: second, Time: 5 * second},
+		plan: func(harness.Sizes) time.Duration { return 20 * minute },
 	},
 }
 
-const onlyByName = "-run NAME -out DIR"
+const workCommand = "make bench-work"
 
 func (s section) planned() time.Duration { return s.plan(s.full) }
 
