@@ -49,6 +49,10 @@ var (
 	streaming = work{"Keys streamed", "CPU per key streamed", 1, workload.stream}
 	saving    = work{"Keys saved in a snapshot", "", 1, workload.save}
 	restoring = work{"Keys restored from it", "", 1, workload.restore}
+
+	compacting         = work{"Keys whose history is compacted", "", 1, workload.compact}
+	savingCompacted    = work{"Keys saved after that", "", 1, workload.save}
+	restoringCompacted = work{"Keys restored after that", "", 1, workload.restore}
 )
 
 // Work returns the section for a store of Sizes.Keys keys. Both clusters run at once, and take turns at each work. A turn ends
@@ -57,7 +61,7 @@ func Work(members, valueBytes int) func(context.Context, *harness.Run) error {
 	return func(ctx context.Context, r *harness.Run) error {
 		l := workload{r, r.Keys, valueBytes}
 		return l.inRounds(ctx, members, func(all []*harness.Cluster) error {
-			return l.compare(ctx, all, loading, rewriting, getting, putting, streaming, saving, restoring)
+			return l.compare(ctx, all, loading, rewriting, getting, putting, streaming, saving, restoring, compacting, savingCompacted, restoringCompacted)
 		})
 	}
 }
@@ -161,6 +165,17 @@ func (l workload) putRandom(ctx context.Context, c *harness.Cluster) (int, error
 
 func (l workload) stream(ctx context.Context, c *harness.Cluster) (int, error) {
 	return l.keys, harness.StreamKeys(ctx, c.Pool[0], dataPrefix, dataPrefix+"\xff", l.keys)
+}
+
+// compact returns once all history is removed. It does not defragment.
+func (l workload) compact(ctx context.Context, c *harness.Cluster) (int, error) {
+	kv := pb.NewKVClient(c.Pool[0])
+	now, err := kv.Range(ctx, &pb.RangeRequest{Key: keyOf(0)})
+	if err != nil {
+		return 0, err
+	}
+	_, err = kv.Compact(ctx, &pb.CompactionRequest{Revision: now.Header.Revision, Physical: true})
+	return l.keys, err
 }
 
 func snapshotOf(c *harness.Cluster) string { return filepath.Join(c.Dir, "snapshot.db") }
