@@ -407,7 +407,7 @@ bench-large: bench-programs ## measure and publish a store of 100 million keys (
 	bin/benchmarks/bench -run hundred-million $(BENCHFLAGS)
 
 WORK_SECTIONS := work-small-values,work-large-values,work-three-members,work-twenty-million
-bench-work: bench-programs ## measure and publish loads, gets, puts and snapshots on large stores (25 minutes)
+bench-work: bench-programs ## measure and publish loads, gets, puts and snapshots on large stores
 	bin/benchmarks/bench -run $(WORK_SECTIONS) $(BENCHFLAGS)
 
 bench-kube-storm: build ## measure other writes beside a storm of Kubernetes' events, with and without rules (15 minutes); publishes nothing

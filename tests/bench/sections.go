@@ -56,7 +56,7 @@ func planIsolation(s harness.Sizes) time.Duration { return times(s, 2, 3*second+
 func planMetaGroup(s harness.Sizes) time.Duration { return 15*second + times(s, 4, s.Time) }
 
 func planWork(s harness.Sizes) time.Duration {
-	return times(s, 2, 30*second+time.Duration(s.Keys)*50*time.Microsecond+6*s.Time)
+	return times(s, 2, 150*second+6*s.Time)
 }
 
 var quickWork = harness.Sizes{Rounds: 1, Keys: 2000, Settle: second / 5, Time: second / 5}
