@@ -20,10 +20,11 @@ import (
 const Page = "docs/reference/benchmarks.md"
 
 const (
-	resultsFile = "docs/benchmarks/results.json"
-	chartFile   = "docs/benchmarks/kubernetes.svg"
-	targetsFile = "docs/internals/targets.md"
-	readmeFile  = "README.md"
+	resultsFile  = "docs/benchmarks/results.json"
+	chartFile    = "docs/benchmarks/kubernetes.svg"
+	overviewFile = "docs/benchmarks/overview.svg"
+	targetsFile  = "docs/internals/targets.md"
+	readmeFile   = "README.md"
 )
 
 //go:embed *.tmpl
@@ -70,7 +71,7 @@ func Publish(root string, measured ...harness.Record) error {
 		return err
 	}
 	// The results come last, so that a section counts as finished only when its figures are published.
-	for _, name := range []string{Page, chartFile, targetsFile, readmeFile, resultsFile} {
+	for _, name := range []string{Page, chartFile, overviewFile, targetsFile, readmeFile, resultsFile} {
 		if err := replace(filepath.Join(root, name), files[name]); err != nil {
 			return err
 		}
@@ -113,7 +114,7 @@ func generate(all results, readme string) (map[string]string, error) {
 	encoded, err := json.MarshalIndent(all, "", "\t")
 	files := map[string]string{
 		Page: render("page.tmpl"), targetsFile: render("targets.tmpl"), readmeFile: readme,
-		chartFile: chart(all.Section("kubernetes")), resultsFile: string(encoded) + "\n",
+		chartFile: kubernetesChart(all.Section("kubernetes")), overviewFile: overviewChart(all), resultsFile: string(encoded) + "\n",
 	}
 	return files, errors.Join(append(errs, err)...)
 }

@@ -92,7 +92,7 @@ func TestWinsPointRightAndCarryTheirBase(t *testing.T) {
 	add("Rate", 1000, 2000, harness.PerSecond)
 	add("CPU", 100, 200, harness.Micros)
 	add("Disk", 800, 400, harness.MB)
-	svg := chart(summed(&r))
+	svg := kubernetesChart(summed(&r))
 	expect(t, svg, "2.00x (etcd: 1,000/s)", "0.50x (etcd: 800 MB)")
 	axis := strconv.Itoa(plotLeft + plotWidth/2)
 	bars := regexp.MustCompile(`<rect x="(\d+)".* fill="(.*)"`).FindAllStringSubmatch(svg, -1)
