@@ -66,6 +66,8 @@ func run(ctx context.Context, args []string) error {
 	from := sections
 	if *previous != "" {
 		from = headlineSections()
+	} else if filepath.Clean(o.out) != repository {
+		from = slices.Concat(sections, unpublished)
 	}
 	chosen, err := choose(from, *names)
 	if err != nil {
@@ -88,7 +90,7 @@ func run(ctx context.Context, args []string) error {
 }
 
 func listSections() {
-	for _, s := range sections {
+	for _, s := range slices.Concat(sections, unpublished) {
 		fmt.Printf("%-18s %7v  %s\n", s.name, s.planned().Round(second), cmp.Or(s.ownCommand, "make bench"))
 	}
 	all, _ := choose(sections, "all") // It has some.
