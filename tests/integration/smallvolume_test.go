@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"os"
 	"strings"
 	"sync/atomic"
@@ -107,7 +108,12 @@ func TestScratchFilesGiveWayToData(t *testing.T) {
 	options.FS = disk
 	n := startForTenants(t, options)
 	tenant := n.addTenant("a", "/a/")
-	putMegabytes(t, tenant, "k", 14)
+	// The values do not compress, because a snapshot's scratch files hold them as the engine does.
+	value, random := make([]byte, mib), rand.NewChaCha8([32]byte{})
+	for i := range 14 {
+		must(t)(random.Read(value))
+		must(t)(tenant.Put(t.Context(), fmt.Sprint("k", i), string(value)))
+	}
 	conn, ctx := narrowConn(t, n.Node), withToken(t, tenant)
 	call := func(method string, request any) grpc.ClientStream {
 		stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, method, grpc.MaxCallRecvMsgSize(64*mib))
@@ -124,7 +130,7 @@ func TestScratchFilesGiveWayToData(t *testing.T) {
 		disk.data.Store(44 * mib)
 		testcluster.Wait(t, func() string { return what + " to give way" }, func() bool {
 			must(t)(tenant.Put(t.Context(), "p", "v"))
-			return disk.scratchBytes() == 0
+			return disk.scratchBytes() < 4<<10 // The sizes of a snapshot's rows stay until its call ends.
 		})
 		must(t)(tenant.Put(t.Context(), "p", "v"))
 		disk.data.Store(0)
@@ -146,5 +152,6 @@ func TestScratchFilesGiveWayToData(t *testing.T) {
 	if status.Code(err) != codes.ResourceExhausted {
 		t.Errorf("a snapshot whose file was discarded ends with %v", err)
 	}
+	awaitNoScratchFiles(t, n.Node)
 	wantServed(t, tenant, 14)
 }
