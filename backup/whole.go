@@ -53,7 +53,8 @@ func (r *Restore) sortWhole(ctx context.Context) error {
 	var eventKey, event []byte
 	return r.input.each(r.stage(ctx, Reading, r.input.bytes), func(v *mvcc.Version) error {
 		key, row := r.digest.add(v)
-		if rowBytes += mostBytes(v, key, row); !isAmple(rowBytes) {
+		rowBytes += mostBytes(v, key, row)
+		if !isAmple(rowBytes) {
 			return scratch.ErrNoSpace
 		}
 		if v.Revision > r.floorOf(v.Key) && v.Revision <= r.Meta.Revision {

@@ -52,7 +52,8 @@ func (r *Ranges) Latch(rangeID, epoch uint64, owner *placementpb.TxnID, spans []
 	id, s := latchOf(rangeID, owner), &leaderSearch{r: r, rangeID: rangeID}
 	s.send = func(to endpoint) func() {
 		return to.latch(rangeID, epoch, owner, spans, func(a rangepb.LatchAnswer) {
-			if answer = a; a.Err == nil {
+			answer = a
+			if a.Err == nil {
 				r.learnGiver(rangeID, to, a.Term)
 			}
 			s.answered(a.Err)

@@ -122,7 +122,8 @@ func (r *Router) delegateGet(t *task, node, id uint64, req *mvcc.Request, fallba
 	if window := r.getWindow(node); window > 0 {
 		at = r.sharedPoint(t, req, window)
 		// The gets of one answer choose their node together, and so share a message.
-		if node, id = r.readerOf(req); at == nil || node == 0 {
+		node, id = r.readerOf(req)
+		if at == nil || node == 0 {
 			return fallback()
 		}
 	}

@@ -49,7 +49,8 @@ func (s *sharedQueries) join(key queryKey, window time.Duration, done queryDone)
 	if q == nil {
 		q = &sharedQuery{withdraw: func() {}}
 		s.open[key] = q
-		if s.order = append(s.order, key); len(s.order) == 1 {
+		s.order = append(s.order, key)
+		if len(s.order) == 1 {
 			s.cfg.After(window, s.sendAll)
 		}
 	}

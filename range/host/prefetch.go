@@ -114,7 +114,8 @@ func (h *Host) prefetchQueued(t *background.Task) {
 	var jobs []prefetchJob
 	for ; t.Sleep(0); t.Wait(&wake, background.Forever) {
 		for called := true; !t.Stopped(); called = false {
-			if jobs = h.takePrefetches(jobs[:0], &wake, called); len(jobs) == 0 {
+			jobs = h.takePrefetches(jobs[:0], &wake, called)
+			if len(jobs) == 0 {
 				break
 			}
 			h.prefetchAll(t, jobs)
@@ -151,7 +152,8 @@ func (h *Host) takePrefetches(jobs []prefetchJob, wake *background.Signal, calle
 func jobsAtOnce(jobs []prefetchJob, readTime time.Duration) int {
 	room := min(int(prefetchTurn/max(readTime, 1)), maxSharedReads)
 	for n, j := range jobs {
-		if room -= len(j.reads); room < 0 {
+		room -= len(j.reads)
+		if room < 0 {
 			return max(n, 1)
 		}
 	}

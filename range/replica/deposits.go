@@ -127,7 +127,8 @@ func (a *applier) loadDeposits() (err error) {
 // the deposit was committed before its transaction was, so it is in an earlier entry.
 func (a *applier) decodeEffects(c *command, term uint64) (err error) {
 	if c.kind == commandWrite && !a.staged.clipped {
-		if c.decoded = a.own.compressedPuts(term, c.revision); c.decoded != nil {
+		c.decoded = a.own.compressedPuts(term, c.revision)
+		if c.decoded != nil {
 			a.work.expect(mvcc.EffectsWeight(c.decoded))
 			if invariants.Enabled {
 				verifyOwnEffects(c.effects, c.decoded)
