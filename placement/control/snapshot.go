@@ -56,6 +56,7 @@ func (s *snapshot) cluster(thorough bool) *planner.Cluster {
 		m := &c.Members[i]
 		m.Usage, m.Lost = s.stores[m.NodeID].space(), !c.Paused && s.overdue(m.NodeID)
 		m.NearlyLost = !c.Paused && s.nearlyOverdue(m.NodeID)
+		m.ReportDue = m.Unreported && s.now < stallAfter
 		st := s.stores[m.NodeID]
 		m.Peak = load.PeakOf(st.report.GetUtilization()).Percent
 		if s.now < st.saturatedUntil {

@@ -23,8 +23,8 @@ type domain struct {
 	// ranges are indexes into Cluster.Ranges, in key order. They lie wholly under the rule.
 	ranges      []int
 	bytes, load float64
-	// takers are indexes into the layout's members. silent are the members that would be takers if they were heard,
-	// and may be back in a moment.
+	// takers are indexes into the layout's members. silent are the members that would be takers if they were heard and
+	// had reported, which may be so in a moment.
 	takers, silent []int
 	// zones numbers the zone of each member. A member without a zone has a number of its own.
 	zones []int
@@ -73,10 +73,10 @@ func newDomain(l Layout) *domain {
 	var total, most float64
 	for i := range l.members {
 		switch m := &l.members[i]; {
-		case m.Unreported || !l.admits(m) || m.Zone == "" && needsZone:
-		case m.isBrieflySilent():
+		case !l.admits(m) || m.Zone == "" && needsZone:
+		case m.isBrieflySilent(), m.ReportDue && m.accepts():
 			d.silent = append(d.silent, i)
-		case m.accepts():
+		case m.accepts() && !m.Unreported:
 			d.takers = append(d.takers, i)
 			d.hasLeaders = d.hasLeaders || l.leaders != nil && l.prefers(m)
 			total, most = total+m.Load, max(most, m.Load)

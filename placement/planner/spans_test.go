@@ -365,3 +365,33 @@ func TestANearlyEmptyRangeStaysBesideItsNeighbour(t *testing.T) {
 		t.Errorf("the empty range has moved to %v", m.Ranges[0].Desc)
 	}
 }
+
+func TestANewSequencerDraftsNothingBeforeAMembersFirstReport(t *testing.T) {
+	for name, c := range map[string]struct {
+		member Member
+		drafts bool
+	}{
+		"restarting":    {Member{Down: true, Usage: Usage{Unreported: true, ReportDue: true}}, false},
+		"heard":         {Member{Heard: true, Usage: Usage{Unreported: true, ReportDue: true}}, false},
+		"long down":     {Member{Down: true, Stalled: true, Usage: Usage{Unreported: true}}, true},
+		"never reports": {Member{Heard: true, Usage: Usage{Unreported: true}}, true},
+	} {
+		// Nine members are even. The six that can be drafted without the ninth are not.
+		m := newModel(t, 1, 9, 9, 3)
+		m.MaxBytes = 0
+		for i, bytes := range []int64{1000 * mib, 1000 * mib, 890 * mib} {
+			m.Ranges[i].Bytes = bytes
+			for j, replica := range m.Ranges[i].Desc.Replicas {
+				replica.NodeId = uint64(3*i + j + 1)
+			}
+		}
+		if actions := Plan(&m.Cluster); len(actions) > 0 {
+			t.Fatalf("the cluster is not at rest: %+v", actions)
+		}
+		c.member.NodeID, c.member.Room = 9, math.MaxInt64/2
+		m.Members[8] = c.member
+		if drafts := slices.ContainsFunc(Plan(&m.Cluster), func(a Action) bool { return a.Kind == KindGoal }); drafts != c.drafts {
+			t.Errorf("%s: drafts: %t", name, drafts)
+		}
+	}
+}

@@ -26,7 +26,8 @@ type Usage struct {
 	// Margin is how many bytes beyond Room it can hold, for a range that no other member can take.
 	Margin int64
 	// Unreported is set while its space is unknown. Room then sets no limit.
-	Unreported bool
+	// ReportDue is set too while the sequencer is so new that the report may be on its way.
+	Unreported, ReportDue bool
 	// Capacity is the size of its disk or of its quota, or 0 if that is unknown.
 	Capacity int64
 }
