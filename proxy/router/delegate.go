@@ -102,12 +102,16 @@ func (r *Router) getWindow(node uint64) time.Duration {
 }
 
 // sharedPoint asks the sequencer for a get, together with the reads that arrive within a window. It returns nil
-// if that brings no revision.
+// if that brings no revision in the time of a delegated get: the replicas may still reach the sequencer.
 func (r *Router) sharedPoint(t *task, req *mvcc.Request, window time.Duration) *rangepb.ReadPoint {
 	req.Stages.Enter(stages.StageGrant)
 	d := r.dir.Load().Lookup(req.Range.Key)
-	a, err := await(t, func(done func(*placementpb.QueryAnswer, error)) func() {
-		return r.queries.join(queryKey{req.Permit, d.RangeId, d.Epoch}, window, done)
+	var a *placementpb.QueryAnswer
+	err := r.within(t, r.patience.limit(r.cfg.RequestTimeout), errSilent, func() (err error) {
+		a, err = await(t, func(done func(*placementpb.QueryAnswer, error)) func() {
+			return r.queries.join(queryKey{req.Permit, d.RangeId, d.Epoch}, window, done)
+		})
+		return err
 	})
 	if err != nil || a.Refused {
 		return nil
@@ -116,14 +120,17 @@ func (r *Router) sharedPoint(t *task, req *mvcc.Request, window time.Duration) *
 }
 
 // delegateGet has another node run a linearizable read of one key. While CPU is short, this server first asks the sequencer,
-// once for many gets. It falls back to an ordinary read after an error, or if that node is slower than usual (getPatience).
+// once for many gets. It falls back to an ordinary read if that node fails, or is slower than usual (getPatience).
 func (r *Router) delegateGet(t *task, node, id uint64, req *mvcc.Request, fallback func() (*mvcc.Result, error)) (*mvcc.Result, error) {
 	var at *rangepb.ReadPoint
 	if window := r.getWindow(node); window > 0 {
 		at = r.sharedPoint(t, req, window)
+		if err := t.err(); err != nil {
+			return nil, err
+		}
 		// The gets of one answer choose their node together, and so share a message.
 		node, id = r.readerOf(req)
-		if at == nil || node == 0 {
+		if node == 0 {
 			return fallback()
 		}
 	}

@@ -121,3 +121,40 @@ func TestADelegatedGetWaitsForTheMarkOfItsPoint(t *testing.T) {
 		t.Errorf("%v, %v", o.res, o.err)
 	}
 }
+
+// failingQueries is a sequencer whose queries end with an error. Without one, they never end.
+type failingQueries struct {
+	Sequencer
+	err error
+}
+
+func (f failingQueries) Query(_ uint64, _ []*placementpb.RangeEpoch, done func(*placementpb.QueryAnswer, error)) func() {
+	if f.err != nil {
+		done(nil, f.err)
+	}
+	return func() {}
+}
+
+func TestAGetIsDelegatedWithoutAPointIfItsSharedQueryBringsNone(t *testing.T) {
+	const window = time.Millisecond
+	for name, c := range map[string]struct {
+		err    error
+		within time.Duration
+	}{
+		"no answer": {within: nudgeAfter},
+		"an error":  {err: errors.New("overloaded"), within: window},
+	} {
+		w, reader := newWorld(t, 1), &pointReader{}
+		w.sendCut()
+		w.router.cfg.Sequencer = failingQueries{w.router.cfg.Sequencer, c.err}
+		w.router.cfg.Peers = reader
+		w.router.cfg.QueryWindow = func() time.Duration { return window }
+		began, o := w.now, w.start(get("a", ""))
+		for len(reader.points) == 0 && !o.done && w.step() {
+		}
+		if len(reader.points) != 1 || reader.points[0] != nil || w.now-began > c.within {
+			t.Errorf("%s: after %v, the get was delegated with the points %v", name, w.now-began, reader.points)
+		}
+		o.cancel()
+	}
+}
