@@ -45,7 +45,12 @@ func latchOf(rangeID uint64, owner *placementpb.TxnID) latchID {
 // Latch takes latches on the spans for the owner. Unlatch withdraws the request.
 func (r *Ranges) Latch(rangeID, epoch uint64, owner *placementpb.TxnID, spans []mvcc.Access, done func(rangepb.LatchAnswer)) {
 	if r.only(rangeID) {
-		r.cfg.Local.Latch(rangeID, epoch, owner, spans, done)
+		r.cfg.Local.Latch(rangeID, epoch, owner, spans, func(a rangepb.LatchAnswer) {
+			if a.Err == nil { // The range may have other replicas by the time of the release.
+				r.learnGiver(rangeID, r.endpoint(r.cfg.NodeID), a.Term)
+			}
+			done(a)
+		})
 		return
 	}
 	var answer rangepb.LatchAnswer

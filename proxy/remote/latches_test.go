@@ -139,3 +139,24 @@ func TestOnlyTheNewestGiverOfALatchIsToldOfItsRelease(t *testing.T) {
 		expect("the next leader has given one", 4)
 	})
 }
+
+func TestALatchOfASoleReplicaIsReleasedThereOnceItsRangeHasOthers(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		giverOf := func(term uint64) *node {
+			return &node{t: t, unlatched: make(chan uint64, 1), latch: func(done func(rangepb.LatchAnswer)) { done(rangepb.LatchAnswer{Term: term}) }}
+		}
+		there, here := giverOf(1), giverOf(2)
+		l := newLayout([]string{""}, []uint64{2})
+		cfg := l.config(fakeWire{2: there})
+		cfg.Local = here
+		r := newRanges(t, cfg)
+		must(t, (<-startLatch(r, 1, nil)).Err)
+		r.Cut(l.setReplicas(1, 11))
+		must(t, (<-startLatch(r, 2, nil)).Err)
+		r.Cut(l.setReplicas(1, 11, 2, 21))
+		r.Unlatch(1, &placementpb.TxnID{NodeId: 1, Number: 2})
+		if synctest.Wait(); len(here.unlatched) != 1 || len(there.unlatched) != 0 {
+			t.Errorf("%d latches were released here, and %d on the former leader", len(here.unlatched), len(there.unlatched))
+		}
+	})
+}
