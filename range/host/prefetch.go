@@ -60,6 +60,7 @@ func (h *Host) StartPrefetch(g *background.Group) {
 		left := q.jobs
 		q.group.Store(nil)
 		q.jobs, q.tasks, q.idle = nil, 0, nil
+		q.called = false
 		q.mu.Unlock()
 		for _, j := range left {
 			h.Store.Post(j.rangeID, j.write)
