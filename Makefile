@@ -406,7 +406,7 @@ bench-soak: bench-programs ## measure and publish 30 minutes of the Kubernetes w
 bench-large: bench-programs ## measure and publish a store of 100 million keys (30 to 50 minutes)
 	bin/benchmarks/bench -run hundred-million $(BENCHFLAGS)
 
-WORK_SECTIONS := work-small-values,work-large-values,work-three-members
+WORK_SECTIONS := work-small-values,work-large-values,work-three-members,work-twenty-million
 bench-work: bench-programs ## measure and publish loads, gets, puts and snapshots on large stores
 	bin/benchmarks/bench -run $(WORK_SECTIONS) $(BENCHFLAGS)
 

@@ -15,8 +15,8 @@ import (
 
 func TestThePlanLeavesRoomInTwoHours(t *testing.T) {
 	all, err := choose(sections, "all")
-	if err != nil || len(all) != len(sections)-5 {
-		t.Fatalf("all has %d of %d sections, and may lack only the soak, the 100 million keys and the three of large stores' work: %v", len(all), len(sections), err)
+	if err != nil || len(all) != len(sections)-6 {
+		t.Fatalf("all has %d of %d sections, and may lack only the soak, the 100 million keys and the four of large stores' work: %v", len(all), len(sections), err)
 	}
 	longest := slices.MaxFunc(all, func(a, b section) int { return int(a.planned() - b.planned()) })
 	if total := planned(all) + longest.planned(); total > budget || budget >= 2*time.Hour {

@@ -66,8 +66,6 @@ func run(ctx context.Context, args []string) error {
 	from := sections
 	if *previous != "" {
 		from = headlineSections()
-	} else if filepath.Clean(o.out) != repository {
-		from = slices.Concat(sections, unpublished)
 	}
 	chosen, err := choose(from, *names)
 	if err != nil {
@@ -90,7 +88,7 @@ func run(ctx context.Context, args []string) error {
 }
 
 func listSections() {
-	for _, s := range slices.Concat(sections, unpublished) {
+	for _, s := range sections {
 		fmt.Printf("%-18s %7v  %s\n", s.name, s.planned().Round(second), cmp.Or(s.ownCommand, "make bench"))
 	}
 	all, _ := choose(sections, "all") // It has some.

@@ -216,12 +216,8 @@ var sections = []section{
 		name: "work-three-members", run: large.Work(3, 100), plan: planWork, ownCommand: workCommand, quick: quickWork,
 		full: harness.Sizes{Rounds: 1, Keys: 500_000, Settle: second, Time: 3 * second},
 	},
-}
-
-// unpublished sections have no table. They run only by name, and with -out.
-var unpublished = []section{
 	{
-		name: "work-twenty-million", run: large.Growth, ownCommand: "-run NAME -out DIR", quick: quickWork,
+		name: "work-twenty-million", run: large.Growth, ownCommand: workCommand, quick: quickWork,
 		full: harness.Sizes{Rounds: 1, Keys: 20_000_000, Settle: second, Time: 5 * second},
 		plan: func(harness.Sizes) time.Duration { return 20 * minute },
 	},

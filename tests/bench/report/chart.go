@@ -60,6 +60,7 @@ func kubernetesChart(s section) string {
 var overviewRows = []struct{ label, section, column, figure string }{
 	{"1.5 million values of 100 B", "work-small-values", harness.Hawser, ""},
 	{"150,000 values of 4 KB", "work-large-values", harness.Hawser, ""},
+	{"20 million values of 100 B", "work-twenty-million", harness.Hawser, ""},
 	{"Nine members, 4 GiB", "capped-cpu", "9 members", "Puts of 256 B"},
 	{"Nine members, 4 GiB", "capped-cpu", "9 members", "Gets"},
 	{"Nine members, 4 GiB", "capped-cpu", "9 members", "Transactions of two small puts"},
