@@ -18,8 +18,8 @@ type scopeAudit struct {
 	confirmed []uint64
 }
 
-// spotReadOdds: one of so many partial cuts is followed by a read.
-const spotReadOdds = 3
+// disturbanceOdds: one of so many partial cuts is followed by a read or a straggler.
+const disturbanceOdds = 3
 
 // delivered takes a message that a server has handled.
 func (a *scopeAudit) delivered(n *simNode, m *placementpb.FromSequencer) error {
@@ -39,9 +39,8 @@ func (a *scopeAudit) delivered(n *simNode, m *placementpb.FromSequencer) error {
 	if applied, _ := front.Frontier.Revision(); applied != cut.Revision { // It waits behind an unconfirmed answer.
 		return nil
 	}
-	if w := n.w; w.aimer.active() && w.rng.IntN(spotReadOdds) == 0 { // The server knows least about the other ranges now.
-		key := w.keyWith(n.stores)
-		n.after(0, func() { n.spotRead(key) })
+	if n.w.aimer.active() && n.w.rng.IntN(disturbanceOdds) == 0 {
+		n.after(0, n.disturbInScope)
 	}
 	for _, d := range front.Router.Directory().All() {
 		if cut.Revision <= a.whole || slices.Contains(a.confirmed, d.RangeId) {
@@ -54,6 +53,19 @@ func (a *scopeAudit) delivered(n *simNode, m *placementpb.FromSequencer) error {
 		}
 	}
 	return nil
+}
+
+// disturbInScope follows a partial cut, when the server knows least about the other ranges. It gives the server
+// a straggler or a read. A read brings back whole cuts, so a server with a straggler waits for that one's reads.
+func (n *simNode) disturbInScope() {
+	w := n.w
+	switch key := w.keyWith(n.stores); {
+	case w.straggler != nil && w.straggler.node == n:
+	case w.hasStragglers() && n.stores(key) && w.rng.IntN(3) > 0:
+		w.failedIf(n.straggle())
+	default:
+		n.spotRead(key)
+	}
 }
 
 // visitPause is the longest time for which a visitor watches one key.
@@ -148,7 +160,7 @@ func (w *world) disturbLargeCluster() {
 	case w.rng.IntN(3) == 0:
 		w.loadSequencer()
 		w.restsUntil = max(w.restsUntil, w.time.now+w.upTo(3*electionTimeout))
-	case w.opt.Faults && w.opt.FaultWeights[stragglers] > 0 && outsider.up():
+	case w.hasStragglers() && outsider.up():
 		w.failedIf(outsider.straggle())
 	}
 }

@@ -29,6 +29,8 @@ type straggler struct {
 	ends     time.Duration
 }
 
+func (w *world) hasStragglers() bool { return w.opt.Faults && w.opt.FaultWeights[stragglers] > 0 }
+
 // straggle makes a straggler of a range, mostly one of the node's followers. If the node has no replica, all replicas straggle.
 func (n *simNode) straggle() error {
 	w, dir := n.w, n.core.Router.Directory()
@@ -81,7 +83,8 @@ func (s *straggler) step(key []byte) {
 	txn.Success = txn.Success[:1+w.rng.IntN(len(txn.Success))]
 	c.server = server
 	c.begin(&history.Op{Client: c.id, Txn: txn})
-	if w.rng.IntN(3) == 0 || n.index >= placementpb.MaxMetaVoters { // Its cuts may be partial.
+	// The cuts of a member outside the meta group may be partial. Its first read ends that, so it waits until the replica lags.
+	if w.rng.IntN(3) == 0 && (n.index < placementpb.MaxMetaVoters || n.lags(key)) {
 		n.spotRead(key)
 	}
 }
