@@ -51,8 +51,8 @@ var (
 	restoring = work{"Keys restored from it", "", 1, workload.restore}
 
 	compacting         = work{"Keys whose history is compacted", "", 1, workload.compact}
-	savingCompacted    = work{"Keys saved after that", "", 1, workload.save}
-	restoringCompacted = work{"Keys restored after that", "", 1, workload.restore}
+	savingCompacted    = work{"Keys saved after the compaction", "", 1, workload.save}
+	restoringCompacted = work{"Keys restored after the compaction", "", 1, workload.restore}
 )
 
 // Work returns the section for a store of Sizes.Keys keys. Both clusters run at once, and take turns at each work. A turn ends
@@ -129,7 +129,7 @@ func (l workload) compareWithSmaller(ctx context.Context, large *harness.Cluster
 	if err != nil {
 		return err
 	}
-	l.Show(harness.Hawser, "CPU per get, relative to a twentieth of the keys", sums[0].Micros()/sums[1].Micros(), "x")
+	l.Show(harness.Hawser, "CPU per get, relative to a store that is 20 times smaller", sums[0].Micros()/sums[1].Micros(), "x")
 	return nil
 }
 

@@ -214,6 +214,22 @@ func (s section) Gain(from, to string) string {
 	return fmt.Sprintf("%.1f to %.1f", slices.Min(factors), slices.Max(factors))
 }
 
+// RelativeTo returns a cell whose ratio refers to another column than the section's base.
+func (s section) RelativeTo(name, column, base string) (cell, error) {
+	from, err := s.Cell(name, base)
+	if err != nil {
+		return cell{}, err
+	}
+	c, err := s.Cell(name, column)
+	c.Ratio = harness.Spread{}
+	if c.Value.Known() && from.Value.Known() {
+		_, value, _ := c.Value.Numbers()
+		_, baseValue, _ := from.Value.Numbers()
+		c.Ratio = harness.SpreadOf([]float64{value / baseValue})
+	}
+	return c, err
+}
+
 // AtLeast renders a lower bound on the ratio, and the verdict, as two cells.
 func (c cell) AtLeast(bound float64) string {
 	_, ratio, _ := c.Ratio.Numbers()
