@@ -102,7 +102,10 @@ test-servers: build
 # -vet=off: `make lint` runs all of vet, which must first analyse every dependency.
 SUITE_FLAGS = -count=1 -vet=off -p 4 -timeout $(TEST_TIMEOUT) $(TESTFLAGS)
 # go test starts packages in the order given, and these take longest.
-SLOWEST := $(addprefix ./tests/,simulation integration e2e/crash compat e2e/backup)
+SLOWEST := $(addprefix $(MODULE)/tests/,simulation integration e2e/crash compat e2e/backup)
+
+# The packages that `make test` runs whole. Each further one costs seconds to compile and link, however quick its tests are.
+QUICK := $(addprefix $(MODULE)/,mvcc tests/layering placement/meta placement/sequencer proxy/router proxy/watch range/raftgroup range/replica)
 
 # What `make test` takes from the suites: two seeds, each run twice, and a dozen tests of real clusters.
 SAMPLE := SeedReplaysExactly ThreeNodesAreOneEtcd NodesWithoutReplicasServeAll DeadMemberIsReplaced MoveLeader StandaloneProxy \
@@ -111,13 +114,13 @@ SAMPLE := SeedReplaysExactly ThreeNodesAreOneEtcd NodesWithoutReplicasServeAll D
 SAMPLE_PATTERN := ^Test($(subst $() ,|,$(SAMPLE)))$$
 
 .PHONY: test
-test: test-servers ## before each commit: the unit tests, layering, and a sample of seeds and clusters
-	$(TEST_SERVERS) go test -short -parallel 3 $(SUITE_FLAGS) ./tests/layering $(UNIT_TESTS)
-	$(TEST_SERVERS) go test -short -parallel 3 -run '$(SAMPLE_PATTERN)' $(SUITE_FLAGS) ./tests/simulation ./tests/integration
+test: ## before each commit: the core's unit tests, layering, and a sample of seeds and clusters
+	go test -short -parallel 3 $(SUITE_FLAGS) $(QUICK)
+	go test -short -parallel 3 -run '$(SAMPLE_PATTERN)' $(SUITE_FLAGS) ./tests/simulation ./tests/integration
 
 .PHONY: test-suites
-test-suites: test-servers ## the other packages under tests/, without the long runs
-	$(TEST_SERVERS) go test -short -parallel 3 $(SUITE_FLAGS) $(SLOWEST) $(filter-out %/layering,$(shell go list ./tests/...))
+test-suites: test-servers ## all other packages, without the long runs
+	$(TEST_SERVERS) go test -short -parallel 3 $(SUITE_FLAGS) $(SLOWEST) $(filter-out $(QUICK),$(shell go list ./...))
 
 .PHONY: test-long
 test-long: TEST_TIMEOUT = $(LONG_TIMEOUT)
@@ -135,7 +138,7 @@ test-alerts: ## check and test the Prometheus alert rules (needs promtool)
 	promtool test rules packaging/monitoring/alerts_test.yaml
 
 .PHONY: unit
-unit: ## the tests beside the code, cached (about two minutes when all is new)
+unit: ## the tests beside the code, cached
 	go test -short -timeout $(TEST_TIMEOUT) $(TESTFLAGS) $(UNIT_TESTS)
 
 .PHONY: race-unit

@@ -230,7 +230,11 @@ func (s *skewedStore) step(action, key string) {
 // Counts survive crashes while ranges apply out of step, split, merge, receive snapshots and
 // remove history by span. The scrub finds nothing but damage, and repairs that.
 func TestCountsOfSkewedRangesSurviveCrashes(t *testing.T) {
-	for seed := range uint64(500) {
+	seeds := uint64(500)
+	if testing.Short() {
+		seeds = 90
+	}
+	for seed := range seeds {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			s := &skewedStore{
 				history: newHistory(t),

@@ -255,8 +255,19 @@ func (f *goFile) position(n ast.Node) string {
 	return f.name + ":" + strconv.Itoa(f.set.Position(n.Pos()).Line)
 }
 
-// goFiles parses every Go file of this module that is not generated.
+// parsedFiles is nil until goFiles has run. The tests of this package run one at a time.
+var parsedFiles []*goFile
+
+// goFiles returns every Go file of this module that is not generated. The tests share their syntax trees.
 func goFiles(t *testing.T) []*goFile {
+	t.Helper()
+	if parsedFiles == nil {
+		parsedFiles = parseGoFiles(t)
+	}
+	return slices.Clone(parsedFiles)
+}
+
+func parseGoFiles(t *testing.T) []*goFile {
 	t.Helper()
 	root := moduleRoot(t)
 	var files []*goFile

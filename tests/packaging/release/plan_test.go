@@ -9,7 +9,7 @@ import (
 // elsewhere has the targets of the Makefile that the plan does not name, each with the suite that runs
 // its tests. Those without one test nothing.
 var elsewhere = map[string]string{
-	"unit": "test", "race-unit": "race-concurrent", "race": "race-concurrent", "ci": "test-long",
+	"unit": "ci", "race-unit": "race-concurrent", "race": "race-concurrent", "ci": "test-long",
 	"compat-bulk": "compat", "mutants": "mutants-sample", "guest": "guest-stages",
 	"sim-cover": "sim-long", "hunt-sim": "sim", "hunt": "sim", "dist": "dist-test",
 	"help": "", "help-all": "", "run": "", "cluster": "", "etcdctl": "", "fmt": "", "generate": "", "release-check": "",
