@@ -225,6 +225,9 @@ func (a *stepAudit) checkSurvival(s step, v view) (objection error) {
 		}
 		objection = cmp.Or(objection, fmt.Errorf("lowers the failures that it survives from %v to %v", before, after))
 	}
+	if a.keepsWhatItsDrainFound(s, members) {
+		return nil
+	}
 	if a.isAccepted(s, members) {
 		a.w.stats.Sightings[acceptedRisk]++
 		return nil
@@ -267,6 +270,23 @@ func (s step) cannotKeepZones(v view) bool {
 		return v.version < placementpb.RulesVersion
 	}
 	return len(s.before.Voters()) < demandOn(s.before, v.NodeList).replicas
+}
+
+// keepsWhatItsDrainFound reports whether a step of a drain leaves the range no worse than it was when the drain was
+// asked for. Such a drain has needed no consent, although members may have registered their zones since.
+func (a *stepAudit) keepsWhatItsDrainFound(s step, members *placementpb.NodeList) bool {
+	incoming, old := s.before.Move()
+	if incoming.GetReason() != rangepb.MoveReason_MOVE_REASON_DRAIN || !members.Get(old.NodeId).GetDraining() {
+		return false
+	}
+	for _, v := range slices.Backward(a.views) {
+		if !v.Get(old.NodeId).GetDraining() {
+			found := survivalOf(s.baseline(), v.NodeList, nil)
+			after := survivalOf(s.after, members, nil)
+			return after.nodes >= found.nodes && after.zones >= found.zones
+		}
+	}
+	return false
 }
 
 // isAccepted reports whether an operator has asked for what the step costs.

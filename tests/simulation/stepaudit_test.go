@@ -5,6 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -34,6 +36,17 @@ func TestStepAuditObjects(t *testing.T) {
 			a.consents = []*request{{Action: placementpb.PlacementRequest_ACTION_MOVE, NodeId: 1, TargetNodeId: to}}
 		}
 	}
+	drain := move(5, true)
+	drain[0].Reason = rangepb.MoveReason_MOVE_REASON_DRAIN
+	// drainedBeside begins the drain of node 1 while node 3 has a zone.
+	drainedBeside := func(zone string) func(*stepAudit) {
+		return func(a *stepAudit) {
+			earlier := view{NodeList: proto.CloneOf(a.views[0].NodeList), replaced: time.Millisecond}
+			earlier.Get(3).Zone = zone
+			a.views[0].Get(1).Draining = true
+			a.views = []view{earlier, a.views[0]}
+		}
+	}
 	nothing := func(*stepAudit) {}
 	for name, c := range map[string]struct {
 		changes []*change
@@ -47,6 +60,8 @@ func TestStepAuditObjects(t *testing.T) {
 		"an accepted move":              {move(5, true), consent(5), ""},
 		"another move was accepted":     {move(5, true), consent(6), "lowers"},
 		"a move from an absent node":    {move(5, true), func(a *stepAudit) { a.absent = []uint64{1} }, ""},
+		"a drain without consent":       {drain, drainedBeside("c"), "lowers"},
+		"a drain before the third zone": {drain, drainedBeside(""), ""},
 		"a demotion below the target":   {demote, nothing, "to 0 nodes"},
 		"a demotion to a lower target":  {demote, func(a *stepAudit) { a.views[0].Header.Replicas = 2 }, ""},
 		"a corrupt replica's demotion":  {demote, func(a *stepAudit) { a.corrupt[[2]uint64{1, 1}] = true }, ""},
