@@ -129,15 +129,21 @@ func (c *simClient) lease() {
 			}
 		})
 	default:
-		l.revoked = true
-		n.front().Router.StartRevoke(placementpb.Unchecked, l.id, func(f func()) { f() }, func(err error) {
-			answered()
-			l.over = l.over || n.life == life && (err == nil || errors.Is(err, mvcc.ErrLeaseNotFound))
-			if l.over {
-				n.afterIn(life, 0, func() { l.inquire(n) })
-			}
-		})
+		l.revoke(n, answered)
 	}
+}
+
+// revoke has a server revoke the lease, and asks it about the lease once that is known to be gone.
+func (l *simLease) revoke(n *simNode, answered func()) {
+	l.revoked = true
+	life := n.life
+	n.front().Router.StartRevoke(placementpb.Unchecked, l.id, func(f func()) { f() }, func(err error) {
+		answered()
+		l.over = l.over || n.life == life && (err == nil || errors.Is(err, mvcc.ErrLeaseNotFound))
+		if l.over {
+			n.afterIn(life, 0, func() { l.inquire(n) })
+		}
+	})
 }
 
 // useLasting grants a few leases with TTLs of minutes, or revokes one. Short leases must expire among them.
