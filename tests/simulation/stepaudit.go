@@ -41,8 +41,9 @@ type stepAudit struct {
 	// absent are the members that a sequencer last announced as such, and missed has when each last was among them.
 	absent []uint64
 	missed map[uint64]time.Duration
-	// corrupt has the range and replica ids that nodes have reported.
-	corrupt map[[2]uint64]bool
+	// corrupt has the range and replica ids that nodes have reported, and corruptOn those nodes.
+	corrupt   map[[2]uint64]bool
+	corruptOn map[uint64]bool
 	// roomless has the members whose last reports showed no free space.
 	roomless map[uint64]fullReport
 	// consents are the requests with which an operator has accepted fewer failures.
@@ -65,7 +66,7 @@ type fullReport struct {
 func newStepAudit(w *world) stepAudit {
 	return stepAudit{
 		w: w, appended: map[uint64]time.Duration{}, judged: map[uint64]uint64{}, missed: map[uint64]time.Duration{},
-		corrupt: map[[2]uint64]bool{}, roomless: map[uint64]fullReport{},
+		corrupt: map[[2]uint64]bool{}, corruptOn: map[uint64]bool{}, roomless: map[uint64]fullReport{},
 	}
 }
 
@@ -130,6 +131,7 @@ func (a *stepAudit) arrives(at *simNode, from uint64, m *placementpb.ToSequencer
 	}
 	for _, ref := range report.Corrupt {
 		a.corrupt[[2]uint64{ref.RangeId, ref.ReplicaId}] = true
+		a.corruptOn[from] = true
 	}
 	if !report.DiskFreeKnown || report.DiskFree >= report.DiskReserve {
 		delete(a.roomless, from)
@@ -252,7 +254,10 @@ func (a *stepAudit) doubtfulNodes(s step) (nodes []uint64) {
 		missedAt, missed := a.missed[r.NodeId]
 		// A member that answers is lost too, if its disk stalls or takes no copies for long enough.
 		unfit := r == old && incoming.Reason == rangepb.MoveReason_MOVE_REASON_NODE_DOWN || a.w.member(r.NodeId).handicap != noHandicap
-		if slices.Contains(a.absent, r.NodeId) || missed && missedAt >= s.since || unfit || a.corrupt[[2]uint64{s.before.RangeId, r.ReplicaId}] {
+		// The right half of a split inherits the repair of a replica that has stopped before the split, under new ids.
+		inherited := r == old && incoming.Reason == rangepb.MoveReason_MOVE_REASON_CORRUPT && a.corruptOn[r.NodeId]
+		corrupt := inherited || a.corrupt[[2]uint64{s.before.RangeId, r.ReplicaId}]
+		if slices.Contains(a.absent, r.NodeId) || missed && missedAt >= s.since || unfit || corrupt {
 			nodes = append(nodes, r.NodeId)
 		}
 	}

@@ -36,8 +36,9 @@ func TestStepAuditObjects(t *testing.T) {
 			a.consents = []*request{{Action: placementpb.PlacementRequest_ACTION_MOVE, NodeId: 1, TargetNodeId: to}}
 		}
 	}
-	drain := move(5, true)
+	drain, repair := move(5, true), move(5, true)
 	drain[0].Reason = rangepb.MoveReason_MOVE_REASON_DRAIN
+	repair[0].Reason = rangepb.MoveReason_MOVE_REASON_CORRUPT
 	// drainedBeside begins the drain of node 1 while node 3 has a zone.
 	drainedBeside := func(zone string) func(*stepAudit) {
 		return func(a *stepAudit) {
@@ -62,6 +63,8 @@ func TestStepAuditObjects(t *testing.T) {
 		"a move from an absent node":    {move(5, true), func(a *stepAudit) { a.absent = []uint64{1} }, ""},
 		"a drain without consent":       {drain, drainedBeside("c"), "lowers"},
 		"a drain before the third zone": {drain, drainedBeside(""), ""},
+		"a repair without a report":     {repair, nothing, "lowers"},
+		"a repair from before a split":  {repair, func(a *stepAudit) { a.corruptOn[1] = true }, ""},
 		"a demotion below the target":   {demote, nothing, "to 0 nodes"},
 		"a demotion to a lower target":  {demote, func(a *stepAudit) { a.views[0].Header.Replicas = 2 }, ""},
 		"a corrupt replica's demotion":  {demote, func(a *stepAudit) { a.corrupt[[2]uint64{1, 1}] = true }, ""},
