@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// worldSeeds are the fixed seeds of `make test-long`. `make test` runs a fifth of them.
+	// worldSeeds are the fixed seeds of `make test-long`. `make test-suites` runs a fifth of them.
 	worldSeeds = 300
 	// Under the race detector the engine checks its own invariants, which takes twenty times as long.
 	worldSeedsUnderRace = 10
